@@ -36,6 +36,25 @@ fn a_rolling_restart_changes_the_version_and_fails_no_request() {
     );
 }
 
+/// A worker with one actor closes its link right after that actor has stopped, while its agent still sends it messages.
+#[test]
+fn a_stopping_worker_returns_the_messages_that_are_in_transit() {
+    let convention = boards::start(&["--worker", &worker(1)]);
+    let game = Game::begin(&convention, "probe.board.plain", 1, 2000);
+    // The workers take turns, because the backoff of one worker would grow with each exit.
+    for agent in convention.agents[..3].iter().cycle().take(9) {
+        wait_for("the move", || (agent.odeon(&["move", "probe.board.plain/0", &agent.name]).code == 0).then_some(()));
+        game.await_progress(&convention);
+        let pid = || agent.json(&["workers"])[0]["pid"].as_u64();
+        let stopped = wait_for("its worker", pid);
+        terminate(stopped);
+        wait_for("its next worker", || pid().filter(|pid| *pid != stopped));
+        game.await_progress(&convention);
+    }
+    // The board is not durable, because the agent would catch up during a final save. It therefore loses its scores.
+    assert_eq!(game.finish(&convention, "stopped workers")["failed"], 0);
+}
+
 #[test]
 fn drain_and_move_lose_nothing_under_load() {
     let convention = boards::start(&["--worker", &worker(1)]);

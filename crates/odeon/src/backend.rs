@@ -243,6 +243,11 @@ pub(crate) trait Agent {
     /// Begins the shutdown. No new actors are started, and everything that this implementation owns is stopped.
     fn close(&self) -> BoxFuture<'static, ()>;
 
+    /// Asks for no more messages. The future completes when those in transit have been returned.
+    fn seal(&self) -> Option<BoxFuture<'static, ()>> {
+        None
+    }
+
     /// Reports that the system has stopped, because its last actor has exited or was abandoned.
     fn closed(&self);
 

@@ -259,6 +259,12 @@ pub enum ToAgent {
         /// The pages.
         pages: Box<PageRequest>,
     },
+    /// The worker's last actor has stopped, so the agent keeps further messages until the link closes. Answered by
+    /// [`FromAgent::Sealed`]. It needs [`SEALS`](crate::frame::flags::SEALS).
+    Seal {
+        /// Echoed in the reply.
+        request: u64,
+    },
 }
 
 /// A control message from an agent to a worker or client.
@@ -461,6 +467,11 @@ pub enum FromAgent {
         request: u64,
         /// The pages that were read.
         result: PageReply,
+    },
+    /// The answer to [`ToAgent::Seal`]. No tell or ask follows it.
+    Sealed {
+        /// Copied from the request.
+        request: u64,
     },
 }
 

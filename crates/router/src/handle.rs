@@ -109,6 +109,11 @@ impl RouterHandle {
         }
     }
 
+    /// Stops sending tells and asks to a process that is about to close its link, and confirms that behind the last one.
+    pub fn seal(&self, id: WorkerId, request: u64) {
+        self.with(|router| router.seal(id, request));
+    }
+
     /// Leases a block to a process. Returns `false` if the process already has the maximum number of blocks.
     pub fn lease(&self, block: u64, process: WorkerId) -> bool {
         self.with(|router| router.lease(block, process))

@@ -408,6 +408,7 @@ impl Controller {
             ToAgent::QueryAnswer { request, .. } => self.inspector.questions.answered(process, request, message),
             ToAgent::Subscribe { request, topic } => self.topics.subscribe(process, request, topic),
             ToAgent::Unsubscribe(topic) => self.topics.unsubscribe(process, &topic),
+            ToAgent::Seal { request } => self.parts.router.seal(process, request),
             ToAgent::Stopped => self.processes.set_runs_system(process, false),
             ToAgent::Hello(_) => {}
             other => warn!(%process, ?other, "ignoring an unknown control message"),

@@ -150,7 +150,8 @@ fn control_frame(message: &FromAgent) -> Frame {
                 | flags::REPORTS_ACTIVITY
                 | flags::WORKFLOWS
                 | flags::TOPICS
-                | flags::TABLES,
+                | flags::TABLES
+                | flags::SEALS,
             ..Header::new(Kind::Control)
         },
         &[Extension::Program(&[])],

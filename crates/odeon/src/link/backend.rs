@@ -338,6 +338,12 @@ impl Agent for LinkBackend {
         Box::pin(std::future::ready(()))
     }
 
+    fn seal(&self) -> Option<BoxFuture<'static, ()>> {
+        let sealed =
+            self.0.seals.load(Ordering::Relaxed).then(|| self.0.request(|request| ToAgent::Seal { request }))?;
+        Some(Box::pin(async move { drop(sealed.await) }))
+    }
+
     fn closed(&self) {
         self.0.receiving.report();
         self.0.send_counts();

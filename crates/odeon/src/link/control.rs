@@ -145,6 +145,7 @@ impl Link {
             | FromAgent::Found { request, .. }
             | FromAgent::Leased { request, .. }
             | FromAgent::Pages { request, .. }
+            | FromAgent::Sealed { request }
             | FromAgent::Subscribed { request, .. }
             | FromAgent::Admin { request, .. } => self.answered_request(request, message),
             FromAgent::StateLoaded { request, .. } => self.answered_request(request, message),

@@ -57,6 +57,8 @@ pub(crate) struct Admitted {
     pub(crate) has_topics: bool,
     /// See [`flags::TABLES`].
     pub(crate) has_tables: bool,
+    /// See [`flags::SEALS`].
+    pub(crate) seals: bool,
     /// See [`flags::STAGED`].
     pub(crate) is_staged: bool,
     /// Whether the agent can run several processes of one worker.
@@ -133,6 +135,7 @@ pub(crate) async fn handshake(
                 has_workflows,
                 has_topics,
                 has_tables: frame.header.has(flags::TABLES),
+                seals: frame.header.has(flags::SEALS),
                 is_staged,
                 runs_siblings: ProgramInfo::is_supported(&frame),
             })

@@ -162,6 +162,8 @@ pub(crate) struct Link {
     pub(crate) has_topics: AtomicBool,
     /// Whether the agent supports tables.
     has_tables: AtomicBool,
+    /// Whether this is a worker whose agent can seal the link.
+    seals: AtomicBool,
     /// Whether the agent was asked to report changes of hosts.
     watches_hosts: AtomicBool,
     /// Whether a thread writes the queued frames.
@@ -203,6 +205,7 @@ impl Link {
             reports_activity: AtomicBool::new(false),
             has_workflows: AtomicBool::new(false),
             has_tables: AtomicBool::new(false),
+            seals: AtomicBool::new(false),
             has_topics: AtomicBool::new(false),
             watches_hosts: AtomicBool::new(false),
             has_thread: AtomicBool::new(false),

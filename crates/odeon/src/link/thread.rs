@@ -122,6 +122,7 @@ async fn keep(dial: AgentDial, introduction: Introduction, sender: oneshot::Send
     link.has_tables.store(admitted.has_tables, Ordering::Relaxed);
     link.has_topics.store(admitted.has_topics, Ordering::Relaxed);
     link.reports_activity.store(is_worker && admitted.takes_activity, Ordering::Relaxed);
+    link.seals.store(is_worker && admitted.seals, Ordering::Relaxed);
     link.exchange_shapes(admitted.keeps_states);
     let (begin, begun) = oneshot::channel();
     if sender.send(Ok(Greeted { link: link.clone(), admitted, begin })).is_err() || begun.await.is_err() {

@@ -24,6 +24,9 @@ impl SystemInner {
             }
         }
         self.await_relayed_replies().await;
+        if let Some(sealed) = self.backend().seal() {
+            within(STOP_GRACE / 10, sealed, &self.tokio).await;
+        }
         self.end_threads();
         if let Some(sent) = self.backend().sent() {
             // A program may end right after this.

@@ -132,6 +132,8 @@ pub mod flags {
     pub const TOPICS: u16 = 1 << 14;
     /// On the agent's reply to a greeting: the agent supports [tables](crate::table).
     pub const TABLES: u16 = 1 << 15;
+    /// On the agent's reply to a greeting: the agent answers [`Seal`](crate::control::ToAgent::Seal).
+    pub const SEALS: u16 = 1;
     /// The lowest of four bits: see [`super::Header::bounced`].
     pub const BOUNCED_LOW: u16 = 1 << 8;
     /// The lowest of four bits: see [`super::Header::copy`].

@@ -10,19 +10,35 @@ use crate::{
 use bytes::BytesMut;
 use odeon_protocol::{
     Boot, Direct, NodeId, Reason, WorkerId,
-    control::FromAgent,
+    control::{FromAgent, encode},
     erase::CollectTree,
-    frame::{self, Header, Kind, flags, kind_of, to_of},
+    frame::{self, Class, Header, Kind, flags, kind_of, to_of},
+    limits::{HELD_BYTES, UNREAD_BYTES},
     planted::{self, Fault},
 };
-use odeon_transport::quic::Undelivered;
+use odeon_transport::{frame_io::Outbox, quic::Undelivered};
 use std::collections::BTreeSet;
 use tracing::warn;
 
 impl Router {
+    /// Withholds further messages from a process that is about to close its link, because it could no longer return them.
+    ///
+    /// They are rerouted only when the link has closed, so that they cannot overtake the messages that the process still returns.
+    pub(crate) fn seal(&mut self, id: WorkerId, request: u64) {
+        let Some(process) = self.processes.get_mut(&id) else { return };
+        process.withheld.get_or_insert_with(|| Outbox::with_urgent_limit(HELD_BYTES, UNREAD_BYTES));
+        // The bulk class keeps the confirmation behind large messages.
+        let header = Header { class: Class::Bulk, ..Header::new(Kind::Control) };
+        process.push_urgent(|out| _ = frame::write(out, &header, &[], &encode(&FromAgent::Sealed { request })));
+    }
+
     /// Handles the loss of a local process. Its open asks fail, and its queued messages are held for the name's next holder or returned.
-    pub(crate) fn lost(&mut self, id: WorkerId, unsent: Vec<BytesMut>) {
+    pub(crate) fn lost(&mut self, id: WorkerId, mut unsent: Vec<BytesMut>) {
         let Some(process) = self.processes.remove(&id) else { return };
+        if let Some(withheld) = &process.withheld {
+            withheld.abandon();
+            unsent.extend(withheld.take_unsent());
+        }
         let blocks = self.table.lose(id);
         let me = self.me;
         let is_lost =

@@ -80,6 +80,8 @@ enum HoldTurn {
 #[derive(Debug)]
 struct LocalProcess {
     outbox: Outbox,
+    /// The messages that have arrived since the link was sealed. They are never written.
+    withheld: Option<Outbox>,
     name: String,
     /// Whether a warning about this process has been logged. Only one is logged.
     warned: bool,
@@ -92,6 +94,11 @@ struct LocalProcess {
 }
 
 impl LocalProcess {
+    /// Returns the queue for tells, asks and signals.
+    fn messages(&self) -> &Outbox {
+        self.withheld.as_ref().unwrap_or(&self.outbox)
+    }
+
     /// Queues an urgent frame. If the urgent queue is full, the process does not read, and its link is closed.
     fn push_urgent(&self, write: impl FnOnce(&mut BytesMut)) {
         // A closed link needs no handling here, because its reader detects that.
@@ -193,8 +200,9 @@ impl Router {
         blocks.iter().for_each(|block| self.table.lease(*block, id));
         let (pace, deaf) = <(Arc<Pace>, Arc<Notify>)>::default();
         let (blocks, kept) = (blocks.len(), (pace.clone(), deaf.clone()));
+        let taken = (0, self.now);
         self.processes
-            .insert(id, LocalProcess { outbox, name, warned: false, blocks, pace, deaf, taken: (0, self.now) });
+            .insert(id, LocalProcess { outbox, withheld: None, name, warned: false, blocks, pace, deaf, taken });
         kept
     }
 
@@ -486,9 +494,9 @@ impl Router {
         let class = if matches!(header.kind, Kind::Tell | Kind::Ask) { header.class } else { Class::Urgent };
         let frame = share(frame);
         let pushed = if frame.len() > LARGE_FRAME_BYTES {
-            state.outbox.try_push_large(class, frame.clone())
+            state.messages().try_push_large(class, frame.clone())
         } else {
-            state.outbox.try_push_bytes(class, &frame)
+            state.messages().try_push_bytes(class, &frame)
         };
         match pushed {
             Ok(()) => self.sent(Towards::Process(process), header, &frame),

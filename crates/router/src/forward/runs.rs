@@ -69,7 +69,7 @@ impl Router {
         match (self.table.route(first.to), origin) {
             (Route::Process(process), _) => {
                 let write = |out: &mut BytesMut| run.iter().for_each(|frame| out.extend_from_slice(frame));
-                self.outbox(process).is_some_and(|outbox| outbox.try_push(Class::Normal, write).is_ok())
+                self.processes.get(&process).is_some_and(|to| to.messages().try_push(Class::Normal, write).is_ok())
             }
             (Route::Peer(node), FrameOrigin::Process(_)) if self.peers.send_run(node, run) => {
                 self.metrics.frames_to_peers.add(run.len() as u64);

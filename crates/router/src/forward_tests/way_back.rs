@@ -250,3 +250,23 @@ async fn a_message_is_rerouted_a_limited_number_of_times() {
     let out = world.out(W1).await;
     assert_eq!(out[0].reason().unwrap().0, Reason::NoSuchActor);
 }
+
+#[tokio::test]
+async fn messages_for_a_sealed_process_follow_those_that_it_returns() {
+    let (mut world, old, new) = (World::new(), at(ME, 3, 1), at(FAR, 2, 1));
+    let tells = [0, 1, 2, 3].map(|sequence| {
+        let tell = message(Kind::Tell, at(ME, 2, 1), old, Some("n"));
+        tell.with_header(Header { flow: 1, sequence, ..tell.header })
+    });
+    world.take(W1, &tells[0]);
+    world.router.seal(W2, 9);
+    world.take(W1, &tells[1]);
+    world.router.take(W1, tells[2..].iter().map(|tell| BytesMut::from(&tell.bytes()[..])).collect()).unwrap();
+    world.router.resolved(&"n".into(), NamePlace { place: new, epoch: 2 });
+    assert_eq!((world.out(W2).await.len(), world.far().len()), (1, 0));
+
+    world.router.take(W2, vec![back::returned(&tells[0], &Why::not_run(Reason::NoSuchActor, "stopped"))]).unwrap();
+    world.router.lost(W2, Vec::new());
+    world.router.resolved(&"n".into(), NamePlace { place: new, epoch: 2 });
+    assert_eq!(Vec::from_iter(world.far().iter().map(|frame| frame.header.sequence)), [0, 1, 2, 3]);
+}
