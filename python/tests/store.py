@@ -57,6 +57,10 @@ class Nap(odeon.Message[None]):
     seconds: float
 
 
+class Browse(odeon.Message[odeon.Stream[int]]):
+    """Its stream never ends, and adds a line when it is cancelled."""
+
+
 class Cart(odeon.Actor, name="store.cart", durable="always"):
     lines: list[Line] = []
 
@@ -71,6 +75,13 @@ class Cart(odeon.Actor, name="store.cart", durable="always"):
         yield from self.lines
         if lines.fails:
             raise TooDear(Decimal("1.50"), item="tea")
+
+    async def browse(self, _: Browse):
+        try:
+            yield 0
+            await asyncio.Future()
+        finally:
+            self.lines.append(Line(item="left"))
 
     def pay(self, pay: Pay):
         if pay.how == "elsewhere":

@@ -111,6 +111,13 @@ def test_a_stream_reaches_python_http_and_the_terminal(cluster):
     assert (status, events.count('"item"'), "event: end" in events) == (200, 2, True)
 
 
+def test_a_client_that_exits_cancels_its_open_streams(cluster):
+    program = "import odeon, store; kept = odeon.connect().named(store.Cart, 'left').blocking.ask(store.Browse())"
+    program += "; next(iter(kept))"
+    subprocess.run([sys.executable, "-c", program], env={**ENVIRONMENT, "ODEON_AGENT": cluster.socket}, check=True)
+    assert [line.item for line in until(lambda: lines_of(cluster, "left"))] == ["left!"]
+
+
 def test_python_reads_a_stream_of_rust(cluster):
     class Recite(odeon.Message[odeon.Stream[int]], name="probe.Recite"):
         millis: int
