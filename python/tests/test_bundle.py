@@ -3,6 +3,7 @@
 import fcntl
 import hashlib
 import os
+import resource
 import shutil
 import subprocess
 import sys
@@ -32,12 +33,12 @@ class Workspace:
     app: Path
     output: Path
 
-    def attempt(self, source: str, *options: str) -> subprocess.CompletedProcess[str]:
+    def attempt(self, source: str, *options: str, **popen) -> subprocess.CompletedProcess[str]:
         index = {"PIP_NO_INDEX": "1", "PIP_FIND_LINKS": str(self.root)}
         index |= {"UV_OFFLINE": "1", "UV_CACHE_DIR": str(self.root / "cache")}
         command = [sys.executable, "-P", "-m", "odeon.bundle", source, str(self.output), *options]
         env = os.environ | index | {"PYTHONPATH": str(self.root / "lib")}
-        return subprocess.run(command, cwd=self.app, env=env, capture_output=True, text=True, timeout=TIMEOUT)
+        return subprocess.run(command, cwd=self.app, env=env, capture_output=True, text=True, timeout=TIMEOUT, **popen)
 
     def build(self, source: str, *options: str) -> bytes:
         built = self.attempt(source, *options)
@@ -224,6 +225,14 @@ def test_a_missing_script_a_cycle_of_links_and_a_huge_file_are_refused(space: Wo
     assert not space.output.exists()
     (space.app / "up").symlink_to("..")
     assert "links to a folder that contains it" in space.attempt(".").stderr
+
+
+def test_a_failed_write_names_the_bundle(space: Workspace) -> None:
+    write(space.app, {"app.py": RUN})
+    space.build("app.py")
+    failed = space.attempt("app.py", preexec_fn=lambda: resource.setrlimit(resource.RLIMIT_FSIZE, (1000, 1000)))
+    assert f"cannot write {space.output}: File too large" in failed.stderr
+    assert not space.output.exists()
 
 
 def test_a_folder_with_the_name_of_a_standard_module_is_not_packed(space: Workspace) -> None:

@@ -41,8 +41,10 @@ def write(entries: Mapping[str, Path], output: Path) -> None:
         with output.open("wb") as file:
             file.write(MAGIC + f"{FORMAT} python3.{sys.version_info.minor} {machine}\n".encode())
             _write_zip(entries, file)
-    except BaseException:
+    except BaseException as error:
         output.unlink(missing_ok=True)
+        if isinstance(error, OSError) and error.filename is None:
+            raise BundleError(f"cannot write {output}: {error.strerror or error}") from error
         raise
 
 
