@@ -139,6 +139,28 @@ odeon.connect().named(store.Cart, "slow").kill()
     subprocess.run([sys.executable, "-c", program], env={**ENVIRONMENT, "ODEON_AGENT": cluster.socket}, check=True)
 
 
+SAMPLES = """
+import datetime, ipaddress, typing, zoneinfo
+import numpy.typing, odeon, pydantic
+class Sample(pydantic.BaseModel, odeon.Message[None], arbitrary_types_allowed=True):
+    times: tuple[datetime.datetime, datetime.time, zoneinfo.ZoneInfo]
+    places: tuple[ipaddress.IPv4Address, ipaddress.IPv6Network, pydantic.HttpUrl]
+    choices: tuple[typing.Literal[3, 4], typing.Literal[False]]
+    arrays: tuple[numpy.ndarray, numpy.typing.NDArray[numpy.int16]]
+class Sampler(odeon.Actor, name="sampler"):
+    def sample(self, _: Sample): ...
+odeon.run(Sampler, processes=1)
+"""
+
+
+def test_the_example_of_a_model_is_valid_and_has_only_its_declared_fields(tmp_path):
+    (tmp_path / "samples.py").write_text(SAMPLES)
+    with dev_cluster(tmp_path / "samples.py") as cluster:
+        [message] = cluster.odeon("types", "sampler")["messages"]
+        assert set(message["schema"]["properties"]) == {"times", "places", "choices", "arrays"}
+        cluster.odeon("ask", "sampler/a", "Sample", json.dumps(message["example"]))
+
+
 PROFILES = """
 import datetime, odeon, pydantic
 class User(pydantic.BaseModel):

@@ -25,7 +25,7 @@ pub fn is_mark(name: &str) -> bool {
     name == SET || name == NONZERO || TextFormat::named(name).is_some() || listed_in(name).is_some()
 }
 
-fn listed_in(mark: &str) -> Option<impl Iterator<Item = &str>> {
+pub(super) fn listed_in(mark: &str) -> Option<impl Iterator<Item = &str>> {
     let list = mark.strip_prefix("value in {").or_else(|| mark.strip_prefix("dtype in {"))?;
     Some(list.strip_suffix('}')?.split(", "))
 }

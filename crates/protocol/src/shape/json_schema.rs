@@ -2,7 +2,10 @@
 //!
 //! This is the JSON of the type's serde implementation, which differs in places from that of [`json`](super::json).
 
-use super::{FieldDefault, Plain, Shape, ShapeField, details::NONZERO};
+use super::{
+    FieldDefault, Plain, Shape, ShapeField,
+    details::{NONZERO, listed_in},
+};
 use serde_json::{Map, Value, json};
 use std::collections::BTreeMap;
 
@@ -29,9 +32,13 @@ pub fn schema(shape: &Shape, notes: &FieldNotes) -> Value {
         Shape::Array(count, item) => {
             json!({ "type": "array", "items": of(item), "minItems": count, "maxItems": count })
         }
-        Shape::Tuple(items) => {
-            let (count, items) = (items.len(), items.iter().map(of).collect::<Value>());
-            json!({ "type": "array", "prefixItems": items, "minItems": count, "maxItems": count })
+        Shape::Tuple(parts) => {
+            let (count, items) = (parts.len(), parts.iter().map(of).collect::<Value>());
+            let mut tuple = json!({ "type": "array", "prefixItems": items, "minItems": count, "maxItems": count });
+            if let Some(dtype) = dtype_of_array(parts) {
+                tuple["examples"] = json!([[dtype, [0], []]]);
+            }
+            tuple
         }
         Shape::Map(entry) => {
             json!({ "type": "object", "propertyNames": of_key(of(&entry.0)), "additionalProperties": of(&entry.1) })
@@ -41,6 +48,7 @@ pub fn schema(shape: &Shape, notes: &FieldNotes) -> Value {
         Shape::Opaque(_) => json!({}),
         Shape::WasOpaque(_, inner) => of(inner),
         Shape::Library(name, inner) if name == NONZERO => with(of(inner), "not", json!({ "const": 0 })),
+        Shape::Library(name, inner) if let Some(values) = literal_values(name) => with(of(inner), "enum", values),
         Shape::Library(name, inner) => library_example(name).map_or_else(|| of(inner), |example| text(name, example)),
     }
 }
@@ -104,6 +112,21 @@ fn of_address(variants: &[ShapeField]) -> Option<Value> {
     }
 }
 
+/// Returns the values of a Python `Literal`. The other marks that have a list, such as that of dtypes, do not list JSON.
+fn literal_values(mark: &str) -> Option<Value> {
+    listed_in(mark)?.map(|value| serde_json::from_str::<Value>(value).ok()).collect()
+}
+
+/// Recognizes the parts of a numpy array, and returns a dtype that it accepts.
+fn dtype_of_array(parts: &[Shape]) -> Option<&str> {
+    let [dtype, Shape::List(size), Shape::List(byte)] = parts else { return None };
+    match (dtype, &**size, &**byte) {
+        (Shape::Plain(Plain::Text), Shape::Plain(Plain::U64), Shape::Plain(Plain::U8)) => Some("f8"),
+        (Shape::Library(mark, _), Shape::Plain(Plain::U64), Shape::Plain(Plain::U8)) => listed_in(mark)?.next(),
+        _ => None,
+    }
+}
+
 fn library_example(name: &str) -> Option<&'static str> {
     Some(match name {
         "uuid::Uuid" => "67e55044-10b1-426f-9247-bb680e5fe0c8",
@@ -119,6 +142,12 @@ fn library_example(name: &str) -> Option<&'static str> {
         "time::OffsetDateTime" => "2026-01-31 12:00:00.0 +00:00:00",
         "time::UtcOffset" => "+01:00:00",
         "time::Duration" => "60.000000000",
+        "python datetime" => "2026-01-31T12:00:00+01:00",
+        "python time" => "12:00:00",
+        "python zone" => "UTC",
+        "python IPv4Address" | "python IPv4Interface" | "python IPv4Network" => "192.0.2.1",
+        "python IPv6Address" | "python IPv6Interface" | "python IPv6Network" => "2001:db8::1",
+        "python AnyUrl" | "python AnyHttpUrl" | "python HttpUrl" => "https://example.com/",
         _ => return None,
     })
 }
@@ -136,6 +165,11 @@ fn property(field: &ShapeField, notes: &FieldNotes) -> (String, Value) {
 }
 
 fn of_struct(fields: &[ShapeField], notes: &FieldNotes) -> Value {
+    // The last field of a pydantic model exists only in the binary form.
+    let fields = match fields {
+        [others @ .., last] if last.name == "model_fields_set" && matches!(last.shape, Shape::Map(_)) => others,
+        all => all,
+    };
     let is_required = |field: &&ShapeField| {
         !matches!(field.shape, Shape::Option(_)) && !matches!(field.default, Some(FieldDefault::Declared))
     };
