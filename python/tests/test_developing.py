@@ -1,9 +1,13 @@
 """`odeon new --python` and `odeon dev --reload`."""
 
 import contextlib
+import re
+import shlex
 import socket
 import subprocess
 import sys
+import threading
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
 import httpx
@@ -89,6 +93,18 @@ def test_a_python_project_follows_its_changes_and_keeps_its_states(project):
         assert add() == 12
 
 
+def test_clusters_that_start_together_do_not_compete_for_their_ports():
+    all_run = threading.Barrier(4, timeout=60)
+
+    def addresses(_):
+        with dev_cluster(hosts=2) as cluster:
+            all_run.wait()
+            return [host["http"] for host in cluster.hosts]
+
+    with ThreadPoolExecutor(4) as pool:
+        assert len({address for found in pool.map(addresses, range(4)) for address in found}) == 8
+
+
 UPGRADE = """count: list[int] = []
 
     @odeon.upgrades
@@ -109,7 +125,7 @@ def test_a_crashing_version_is_reverted_a_rename_is_refused_and_an_upgrade_is_de
         edit(web, "return typo", "return app")
         log.up_to()
         actors.write_text(original.replace("count: int", "total: int").replace("self.count", "self.total"))
-        assert "the plan was refused" in log.up_to()
+        assert "the deployment was refused" in log.up_to()
         old = "import dataclasses\n@dataclasses.dataclass\nclass Old:\n    count: int\n"
         actors.write_text(
             old + original.replace("count: int = 0\n", UPGRADE).replace("return self.count", "return self.count[0]")
@@ -118,6 +134,18 @@ def test_a_crashing_version_is_reverted_a_rename_is_refused_and_an_upgrade_is_de
             "repeating the deployment with --no-way-back" in (shown := log.up_to()) and "deployment failed" not in shown
         )
         assert cluster.odeon("ask", "my-shop.counter/a", "Count") == 1
+
+
+@pytest.mark.timeout(300)
+def test_the_printed_command_deploys_over_an_actor_that_cannot_be_saved(project):
+    edit(actors := project / "src/my_shop/actors.py", "+= add.by", "+= add.by / 2")
+    with reloading(project, WEB_ADDRESS=f"127.0.0.1:{free_port()}") as (cluster, log):
+        log.up_to()
+        assert "cannot be serialized" in cluster.run("ask", "my-shop.counter/a", "Add", "{}").stderr
+        edit(actors, " / 2", "")
+        [command] = re.findall(r"the error names to `odeon (.*?)`", log.up_to())
+        cluster.odeon(*shlex.split(command), "--discard-unsaved")
+        assert cluster.odeon("ask", "my-shop.counter/a", "Add", "{}") == 1
 
 
 # It runs the probe, because compiling Odeon again would take minutes.

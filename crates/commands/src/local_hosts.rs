@@ -13,7 +13,10 @@ use odeon_protocol::{
     api::{NewToken, request},
     limits::STOP_GRACE,
 };
-use rustix::process::{Pid, Signal, kill_process};
+use rustix::{
+    io::Errno,
+    process::{Pid, Signal, kill_process},
+};
 use std::{
     fs::File,
     net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, UdpSocket},
@@ -31,6 +34,7 @@ const READY_WAIT: Duration = Duration::from_secs(30);
 const START_WAIT: Duration = Duration::from_secs(2);
 const STOP_WAIT: Duration = STOP_GRACE.saturating_add(Duration::from_secs(5));
 const POLL: Duration = Duration::from_millis(50);
+const RESPAWNS_MAX: u8 = 3;
 const QUIC_PORT: u16 = 7400;
 const HTTP_PORT: u16 = 7480;
 
@@ -79,7 +83,8 @@ impl LocalHost {
         let directory = root.join(&name);
         std::fs::create_dir_all(&directory).map_err(|error| cannot("create", &directory, &error))?;
         let log_path = directory.join("agent.log");
-        let log = File::create(&log_path).map_err(|error| cannot("write", &log_path, &error))?;
+        let log = File::options().create(true).append(true).open(&log_path);
+        let log = log.map_err(|error| cannot("write", &log_path, &error))?;
         let http = free_tcp(address, HTTP_PORT)?;
         let listeners = plan
             .listeners
@@ -147,9 +152,21 @@ impl LocalHost {
         format!("http://{}/ui/", self.http)
     }
 
+    /// Waits until a new host is ready. Another program can take a free port before the agent listens on it, so this replaces such a host.
+    async fn first_ready(&mut self, spawn: impl Fn() -> Result<Self, CommandFailure>) -> CommandOutcome {
+        let in_use = std::io::Error::from(Errno::ADDRINUSE).to_string();
+        for _ in 0..RESPAWNS_MAX {
+            match self.ready(READY_WAIT).await {
+                Err(failure) if self.pid().is_none() && failure.text.contains(&in_use) => *self = spawn()?,
+                outcome => return outcome,
+            }
+        }
+        self.ready(READY_WAIT).await
+    }
+
     async fn ready(&mut self, within: Duration) -> CommandOutcome {
         let deadline = Instant::now() + within;
-        let mut waiting_for = "its agent to respond".to_owned();
+        let mut waiting_for = "its agent does not respond".to_owned();
         loop {
             if let Ok(Some(status)) = self.child.try_wait() {
                 return Err(CommandFailure::failed(format!(
@@ -170,7 +187,8 @@ impl LocalHost {
             }
             if Instant::now() > deadline {
                 let log = self.log();
-                let text = format!("{}: timed out waiting for {waiting_for}. See {}", self.name, log.display());
+                let text =
+                    format!("{}: timed out while it was not ready: {waiting_for}. See {}", self.name, log.display());
                 return Err(CommandFailure::new(crate::failure::ExitStatus::TimedOut, text));
             }
             sleep(POLL).await;
@@ -237,18 +255,19 @@ impl LocalHosts {
         let logs = plan.shows_logs.then(|| Logs::new(plan.hides_routine_logs));
         let mut first = LocalHost::spawn(plan, 1, root, None)?;
         logs.iter().for_each(|logs| logs.follow(&first.name, first.log()));
-        first.ready(READY_WAIT).await?;
+        first.first_ready(|| LocalHost::spawn(plan, 1, root, None)).await?;
         let client = first.client().await?;
         let request = request::CreateToken { role: None, ttl_ms: Some(3_600_000), uses: None };
         let NewToken { token, join, .. } = client.call(request).await?;
         let mut all = vec![first];
+        let spawn = |number| LocalHost::spawn(plan, number, root, Some((&join, &token)));
         for number in 2..=plan.hosts {
-            let host = LocalHost::spawn(plan, number, root, Some((&join, &token)))?;
+            let host = spawn(number)?;
             logs.iter().for_each(|logs| logs.follow(&host.name, host.log()));
             all.push(host);
         }
-        for host in &mut all[1..] {
-            host.ready(READY_WAIT).await?;
+        for (number, host) in (2..=plan.hosts).zip(&mut all[1..]) {
+            host.first_ready(|| spawn(number)).await?;
         }
         logs.iter().for_each(Logs::show_all);
         Ok(Self { all })

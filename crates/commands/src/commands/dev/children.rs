@@ -1,6 +1,6 @@
 //! Runs the child processes of `odeon dev --reload`.
 
-use crate::{local_hosts::dev_directory, output};
+use crate::{failure, local_hosts::dev_directory, output};
 use rustix::process::{Pid, Signal, kill_process_group};
 use std::{
     io,
@@ -22,11 +22,11 @@ pub(super) enum Outcome {
 
 /// Runs `odeon deploy`, and shows its output without the progress of each host.
 pub(super) async fn run_deploy(words: &[String], worker_args: &[String]) -> io::Result<Outcome> {
-    let (mut command, mut failure) = (Command::new(std::env::current_exe()?), Outcome::Failed);
+    let (mut command, mut worst) = (Command::new(std::env::current_exe()?), Outcome::Failed);
     // The next `odeon dev` clears that directory, including the files of an interrupted bundler.
     command.args(words).arg("--").args(worker_args).env("TMPDIR", dev_directory());
     let show = |line: String| {
-        failure = failure.max(match line.strip_prefix("  - ").and_then(|item| item.split(':').next()) {
+        worst = worst.max(match line.strip_prefix("  - ").and_then(|item| item.split(':').next()) {
             Some("NO ROLLBACK") => Outcome::NeedsNoWayBack,
             Some("DATA LOSS" | "INCOMPATIBLE") => Outcome::Refused,
             _ => Outcome::Failed,
@@ -35,7 +35,12 @@ pub(super) async fn run_deploy(words: &[String], worker_args: &[String]) -> io::
             output::note(line);
         }
     };
-    Ok(if run_to_end(&mut command, show).await?.success() { Outcome::Running } else { failure })
+    Ok(match run_to_end(&mut command, show).await?.code() {
+        Some(0) => Outcome::Running,
+        // A refusal has no plan if an actor cannot be saved.
+        Some(code) if code == failure::ExitStatus::Refused as i32 && worst == Outcome::Failed => Outcome::Refused,
+        _ => worst,
+    })
 }
 
 /// Runs a command. If this future is dropped, the command is killed together with its own children.

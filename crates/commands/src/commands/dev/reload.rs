@@ -29,8 +29,8 @@ enum ReloadError {
     #[error("the deployment failed")]
     Deploy,
     #[error(
-        "the plan was refused. Change the code, or add the flag that it names to `odeon {0}`, or restart `odeon dev` to \
-         discard all states"
+        "the deployment was refused. Change the code, or add the flag that the error names to `odeon {0}`, or restart \
+         `odeon dev` to discard all states"
     )]
     Refused(String),
 }
