@@ -5,9 +5,10 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
 from datetime import UTC, date, datetime, timedelta, timezone, tzinfo
 from decimal import Decimal
-from functools import partial
 from typing import Any
 from uuid import UUID
+
+from . import _free_form
 
 EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _LATEST = datetime.max.replace(tzinfo=UTC) - EPOCH
@@ -151,9 +152,8 @@ def _date_text(day: date) -> str:
 _TEXT, _BYTES = Description("string"), Description("bytes")
 _SECONDS = Description("tuple", [Description("u64"), Description("u32")])
 _TIME = converted(_SECONDS, datetime, lambda time: _split(since_epoch(time)), _time)
-_dumps = partial(json.dumps, allow_nan=False, ensure_ascii=False, separators=(",", ":"))
 
-JSON = Description("json", [_TEXT], objects=[_dumps, json.loads])
+JSON = Description("json", [_TEXT], objects=[_free_form.dumps, json.loads])
 SIMPLE: dict[type, Description] = {
     type(None): Description("unit"),
     bool: Description("bool"),

@@ -31,7 +31,7 @@ mod _native {
         actor::{Completion, Returned},
         attachment::Attachment,
         attempt::Attempt,
-        codec::Codec,
+        codec::{Codec, has_mixed_keys},
         context::{Context, Pipe, ReplyTo},
         definition::{ActorType, MessageType},
         fork::after_fork,

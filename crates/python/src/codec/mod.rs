@@ -4,12 +4,14 @@ mod audit;
 mod decode;
 mod encode;
 mod heap;
+mod json_keys;
 mod node;
 
 use crate::{connection::Connection, errors::exception, system::System};
 use audit::Audit;
 pub(crate) use audit::Loss;
 use encode::Observer;
+pub(crate) use json_keys::has_mixed_keys;
 use node::Node;
 use odeon::{
     ExitCause,
