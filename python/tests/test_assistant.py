@@ -2,6 +2,8 @@
 
 import contextlib
 import shutil
+import subprocess
+import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from types import SimpleNamespace
@@ -12,7 +14,7 @@ import pytest
 import mock_model
 from assistant import create_app
 from browser import ENTER, chromium
-from hosts import ROOT, dev_cluster, free_port, until
+from hosts import ENVIRONMENT, ROOT, dev_cluster, free_port, until
 from odeon.testing import TestSystem
 from sessions import ANSWER_CHARS_MAX, Follow, Session, Turn, prompt
 
@@ -97,11 +99,15 @@ def test_a_long_conversation_sends_only_its_latest_turns():
 @pytest.mark.timeout(600)
 def test_the_conversation_on_a_page_survives_a_killed_host_and_deployments(model, tmp_path):
     source, port = shutil.copytree(ROOT / "python/examples/assistant", tmp_path / "assistant"), free_port()
-    questions, answers, at_the_end = [], [], threading.Event()
+    questions, answers, at_the_end, bundle = [], [], threading.Event(), tmp_path / "assistant.bundle"
 
-    def deploy(*options):
+    def pack():
+        """It runs before a question, because packing can take longer than the assistant waits for a token."""
         (source / "version").write_text(str(len(questions)))
-        return cluster.odeon("deploy", "assistant", source, *options)["version"]
+        subprocess.run([sys.executable, "-m", "odeon.bundle", source, bundle], env=ENVIRONMENT, check=True)
+
+    def deploy(program, *options):
+        return cluster.odeon("deploy", "assistant", program, *options)["version"]
 
     def ask(question, *attempts):
         model.answers += attempts
@@ -116,7 +122,7 @@ def test_the_conversation_on_a_page_survives_a_killed_host_and_deployments(model
 
     variables = {"OPENAI_BASE_URL": model.url, "ASSISTANT_LISTEN": f"127.0.0.1:{port}"}
     with dev_cluster(hosts=3, **variables) as cluster, chromium() as page, ThreadPoolExecutor() as pool:
-        deploy()
+        deploy(source)
         page.open(f"http://127.0.0.1:{port}/#ada")
         ask("Is <b>this</b> shown as text?", ["Yes, and so is ", "<img src=x>."])
         shows("Yes, and so is <img src=x>.", is_complete=True)
@@ -132,19 +138,21 @@ def test_the_conversation_on_a_page_survives_a_killed_host_and_deployments(model
         shows("Another host answers.", is_complete=True)
         cluster.odeon("dev", "--restart", holder)
 
+        pack()
         resume = threading.Event()
         ask("And if I deploy now?", pausing("The old version ", resume, "finishes this answer."))
         shows("The old version ")
-        deploying = pool.submit(deploy, "--grace=2m")
+        deploying = pool.submit(deploy, bundle, "--grace=2m")
         until(lambda: "task" in cluster.run("deployments").stdout, seconds=180)
         resume.set()
         shows("The old version finishes this answer.", is_complete=True)
         assert deploying.result() == 2
 
+        pack()
         resume = threading.Event()
         ask("And without a grace period?", pausing("I am ", at_the_end), pausing("The new version ", resume, "does."))
         shows("I am ")
-        assert deploy("--grace=0s") == 3
+        assert deploy(bundle, "--grace=0s") == 3
         shows("The new version ")
         page.screenshot("assistant")
         resume.set()
