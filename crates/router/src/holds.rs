@@ -24,6 +24,17 @@ use std::{
 /// How long a returned message waits for its predecessor, which may be on its way back from another former address of the name.
 const PREDECESSOR_WAIT: Duration = Duration::from_millis(200);
 
+/// The position of a message in the queue of messages held for a name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum HoldTurn {
+    /// Ahead of new messages, because it was in flight to an earlier instance when that instance exited.
+    First,
+    /// Like `First`, for a message that another agent has bounced. That agent also bounces the rest of the flow, in order.
+    Bounced,
+    /// At the end, because the message is new.
+    Last,
+}
+
 /// A held frame.
 #[derive(Debug)]
 pub(crate) struct HeldFrame {
@@ -31,6 +42,7 @@ pub(crate) struct HeldFrame {
     pub(crate) frame: BytesMut,
     /// The address that the frame was sent to, or `Direct::NONE` if it was addressed only by name.
     pub(crate) was: Direct,
+    pub(crate) turn: HoldTurn,
     /// When the frame was put on hold.
     pub(crate) since: Time,
     /// Whether the frame starts the actor if it is not running.
@@ -50,7 +62,7 @@ pub(crate) enum HoldOutcome {
 struct HoldQueue {
     returned: VecDeque<HeldFrame>,
     fresh: VecDeque<HeldFrame>,
-    /// The senders of all frames that have been put into this queue.
+    /// The senders of the frames that have been put into this queue, apart from bounced frames.
     senders: HashSet<Direct, FastHash>,
     /// Whether the controller was asked to start the name, not only to find it.
     asked_to_start: bool,
@@ -91,7 +103,7 @@ impl Holds {
         self.names.contains_key(name)
     }
 
-    /// Returns whether frames of this sender may be held for the name.
+    /// Returns whether frames of this sender that were not bounced may be held for the name.
     pub(crate) fn has_from(&self, name: &str, sender: Direct) -> bool {
         self.names.get(name).is_some_and(|queue| queue.senders.contains(&sender))
     }
@@ -117,13 +129,12 @@ impl Holds {
         }
     }
 
-    /// Puts a frame on hold. `returned` is set if an earlier instance returned it. Gives the frame back as the error if the limit is
-    /// reached.
+    /// Puts a frame on hold. Gives the frame back as the error if the limit is reached.
     pub(crate) fn push(
         &mut self,
         name: &str,
         (frame, was): (BytesMut, Direct),
-        (returned, starts): (bool, bool),
+        (turn, starts): (HoldTurn, bool),
         now: Time,
     ) -> Result<HoldOutcome, BytesMut> {
         if self.bytes >= self.limit {
@@ -132,15 +143,17 @@ impl Holds {
         self.bytes += frame.len();
         // A large frame has its own allocation, so it need not be copied.
         let frame = if frame.len() > LARGE_FRAME_BYTES { frame } else { BytesMut::from(&frame[..]) };
-        let held = HeldFrame { frame, was, since: now, starts };
+        let held = HeldFrame { frame, was, turn, since: now, starts };
         let asking = match self.names.get(name) {
             Some(queue) if queue.asked_to_start || !starts => HoldOutcome::Asked,
             _ => HoldOutcome::Ask,
         };
         let queue = self.names.entry(name.into()).or_default();
         queue.asked_to_start |= starts;
-        queue.senders.extend(Header::read(&held.frame).map(|(header, _)| header.from));
-        if returned { &mut queue.returned } else { &mut queue.fresh }.push_back(held);
+        if turn != HoldTurn::Bounced {
+            queue.senders.extend(Header::read(&held.frame).map(|(header, _)| header.from));
+        }
+        if turn == HoldTurn::Last { &mut queue.fresh } else { &mut queue.returned }.push_back(held);
         Ok(asking)
     }
 
@@ -261,9 +274,9 @@ mod tests {
     use odeon_protocol::frame::Frame;
     use std::time::Duration;
 
-    const FRESH: (bool, bool) = (false, false);
-    const STARTS: (bool, bool) = (false, true);
-    const BACK: (bool, bool) = (true, false);
+    const FRESH: (HoldTurn, bool) = (HoldTurn::Last, false);
+    const STARTS: (HoldTurn, bool) = (HoldTurn::Last, true);
+    const BACK: (HoldTurn, bool) = (HoldTurn::First, false);
 
     fn held(frame: &[u8]) -> (BytesMut, Direct) {
         (BytesMut::from(frame), Direct::NONE)

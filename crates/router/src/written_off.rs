@@ -47,8 +47,18 @@ pub(super) const fn message_back(returned: &Header) -> MessageKey {
 struct SentOn {
     /// The destination and sequence number of the latest message.
     message: Option<(Direct, u32)>,
+    /// The address that has bounced every message that went anywhere else.
+    bounced_by: Option<Direct>,
     /// The destination and sequence number of the latest fence that was routed by name.
     fence: Option<(Direct, u32)>,
+}
+
+impl SentOn {
+    fn overtakes(&self, number: u32, place: Direct) -> bool {
+        let is_elsewhere = |to: Direct| to != place && !(to.node == place.node && to.boot < place.boot);
+        let overtakes = |(to, later): (Direct, u32)| is_elsewhere(to) && is_before(number, later);
+        self.message.is_some_and(overtakes) || self.fence.is_some_and(overtakes)
+    }
 }
 
 /// A table that forgets entries which were not used for [`COMES_BACK_FOR`].
@@ -163,9 +173,23 @@ impl WrittenOff {
             return;
         }
         let (flow, number) = (self.sent_on.of((message.from, message.flow), now), message.sequence);
+        flow.bounced_by = None;
         // Messages to one address stay in order, so keep the highest sequence number.
         if !flow.message.is_some_and(|(to, latest)| to == place && is_before(number, latest)) {
             flow.message = Some((place, number));
+        }
+    }
+
+    /// Like [`Self::sent_on`], for a message that the agent of the address `was` has bounced.
+    pub(super) fn bounced_on(&mut self, message: &Header, (was, place): (Direct, Direct), now: Time) {
+        if message.flow == 0 {
+            return;
+        }
+        let key = (message.from, message.flow);
+        let before = *self.sent_on.of(key, now);
+        self.sent_on(message, place, now);
+        if before.bounced_by == Some(was) || before.message.is_none_or(|(to, _)| to == was) {
+            self.sent_on.of(key, now).bounced_by = Some(was);
         }
     }
 
@@ -183,10 +207,18 @@ impl WrittenOff {
     ///
     /// An earlier incarnation of the agent at `place` counts as the same address, because the current incarnation returns its messages.
     pub(super) fn is_overtaken(&self, (sender, flow, number): MessageKey, place: Direct) -> bool {
-        let Some(flow) = self.sent_on.get(&(sender, flow)) else { return false };
-        let is_elsewhere = |to: Direct| to != place && !(to.node == place.node && to.boot < place.boot);
-        let overtakes = |(to, later): (Direct, u32)| is_elsewhere(to) && is_before(number, later);
-        flow.message.is_some_and(overtakes) || flow.fence.is_some_and(overtakes)
+        self.sent_on.get(&(sender, flow)).is_some_and(|flow| flow.overtakes(number, place))
+    }
+
+    /// Like [`Self::is_overtaken`], for a message that the agent of `place` has bounced without passing it to a worker.
+    ///
+    /// An agent bounces such messages in the order in which they were sent, so those that it bounced earlier have not overtaken this one.
+    /// They can have higher numbers, because threads that share a flow number a message before they queue it.
+    pub(super) fn is_overtaken_since_bounce(&self, (sender, flow, number): MessageKey, place: Direct) -> bool {
+        self.sent_on.get(&(sender, flow)).is_some_and(|flow| {
+            let message = flow.message.filter(|_| flow.bounced_by != Some(place));
+            SentOn { message, ..*flow }.overtakes(number, place)
+        })
     }
 
     /// Returns the destination of a message, if it is the latest one of its flow that was held for a name.

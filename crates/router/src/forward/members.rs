@@ -67,7 +67,8 @@ impl Router {
 
     fn wait_for_members(&mut self, troupe: Direct, came_back: bool, frame: BytesMut) {
         let (name, starts) = (troupe_name(troupe), false);
-        match self.holds.push(&name, (frame, Direct::NONE), (came_back, starts), self.now) {
+        let turn = if came_back { HoldTurn::First } else { HoldTurn::Last };
+        match self.holds.push(&name, (frame, Direct::NONE), (turn, starts), self.now) {
             Ok(HoldOutcome::Ask) => self.events.push(RouterEvent::TroupeMissed { troupe }),
             Ok(HoldOutcome::Asked) => {}
             Err(frame) => {

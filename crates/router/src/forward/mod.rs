@@ -28,7 +28,7 @@ use super::{
     back::{self, Why},
     bounced::Bounced,
     budget::Budget,
-    holds::Holds,
+    holds::{HoldTurn, Holds},
     pace::Pace,
     table::{Route, RoutingTable},
     troupes::TroupeRoutes,
@@ -65,15 +65,6 @@ pub(super) enum FrameOrigin {
     Peer(NodeId),
     /// This agent itself.
     Agent,
-}
-
-/// The position of a message in the queue of messages held for a name.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum HoldTurn {
-    /// Ahead of new messages, because it was in flight to an earlier instance when that instance exited.
-    First,
-    /// At the end, because the message is new.
-    Last,
 }
 
 /// A process of this host.
@@ -417,7 +408,7 @@ impl Router {
                 return self.pass_to_troupe(origin, known.place, frame);
             }
             if header.has(flags::FENCE) {
-                self.follow(&header, Direct::NONE, known.place);
+                self.follow(&header, (Direct::NONE, HoldTurn::Last), known.place);
             }
             (header.to, header.to_epoch) = (known.place, known.epoch);
             frame::set_to(&mut frame, known.place, known.epoch);
@@ -467,7 +458,8 @@ impl Router {
     ///   precedes the held messages.
     /// - The receiver is on another host, and a local process addressed it directly. Its sender's held messages may have been taken
     ///   back on their way to that address. It must not wait behind other senders, because it would then go to the name's next address
-    ///   and overtake its own predecessors.
+    ///   and overtake its own predecessors. For the same reason it does not wait behind bounced messages: its predecessors may still be
+    ///   on their way to the old address, so it follows them there.
     ///
     /// In the second case a fence is not held, because it has to follow the messages that went to its address.
     fn goes_behind_others(&self, origin: FrameOrigin, header: &Header, frame: &[u8]) -> bool {

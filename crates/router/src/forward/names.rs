@@ -33,7 +33,7 @@ impl Router {
         // A fence must stay behind the messages that it follows, so it counts as starting the actor if they do.
         let starts = header.has(flags::STARTS) && header.kind != Kind::Signal
             || header.has(flags::FENCE) && self.holds.starts(name);
-        match self.holds.push(name, (frame, was), (turn == HoldTurn::First, starts), self.now) {
+        match self.holds.push(name, (frame, was), (turn, starts), self.now) {
             Ok(HoldOutcome::Ask) => self.events.push(RouterEvent::Missed { name: name.into(), starts, stale }),
             Ok(HoldOutcome::Asked) => {}
             Err(frame) => {
@@ -84,7 +84,7 @@ impl Router {
             self.bounce(held.frame, &format!("{name} is now at {}", known.place));
             return None;
         }
-        self.follow(&header, held.was, known.place);
+        self.follow(&header, (held.was, held.turn), known.place);
         frame::set_to(&mut held.frame, known.place, known.epoch);
         if self.outlived_its_sender(&header, &held.frame) {
             back::clear_from_epoch(&mut held.frame);
@@ -117,14 +117,14 @@ impl Router {
         if let Ok((header, _)) = Header::read(frame)
             && header.has(flags::FENCE)
         {
-            self.follow(&header, was, Direct::NONE);
+            self.follow(&header, (was, HoldTurn::Last), Direct::NONE);
         }
         self.give_back(frame, why);
     }
 
     /// Records the destination of a held message, or that a fence has no destination. Earlier messages of the flow that come back after
     /// this count as overtaken.
-    pub(super) fn follow(&mut self, header: &Header, was: Direct, place: Direct) {
+    pub(super) fn follow(&mut self, header: &Header, (was, turn): (Direct, HoldTurn), place: Direct) {
         if !self.is_of_this_start(header.from) || header.has(flags::TROUPE) || header.kind == Kind::Signal {
             return;
         }
@@ -132,6 +132,8 @@ impl Router {
             self.written_off.fence(header, (place, was.is_none()), self.now);
         } else if was.is_none() {
             self.written_off.first_sent_on(header, place, self.now);
+        } else if turn == HoldTurn::Bounced {
+            self.written_off.bounced_on(header, (was, place), self.now);
         } else {
             self.written_off.sent_on(header, place, self.now);
         }

@@ -39,7 +39,12 @@ impl Router {
             }
         }
         let Ok(back) = Frame::read(bytes.freeze()) else { return };
-        let overtaken = back.troupe().is_none() && self.written_off.is_overtaken(message_back(header), header.from);
+        let is_bounced = back.reason().is_some_and(|(reason, _)| reason == Reason::Moved);
+        let overtaken = back.troupe().is_none()
+            && match is_bounced && header.bounced() == 0 {
+                true => self.written_off.is_overtaken_since_bounce(message_back(header), header.from),
+                false => self.written_off.is_overtaken(message_back(header), header.from),
+            };
         tracing::trace!(
             from = %header.from, to = %header.to, header.flow, header.sequence, bounces = header.bounced(), overtaken,
             reason = ?back.reason(), "a message was returned"
@@ -59,7 +64,8 @@ impl Router {
                     frame::set_to(&mut message, header.from, header.from_epoch);
                     return self.bounce(message, "the name has moved in the meantime");
                 }
-                return self.hold_for_another(name, message, header.from, HoldTurn::First);
+                let turn = if is_bounced { HoldTurn::Bounced } else { HoldTurn::First };
+                return self.hold_for_another(name, message, header.from, turn);
             }
         }
         // If the asker is not the sender, the ask was forwarded, and the asker needs a failure of its own.

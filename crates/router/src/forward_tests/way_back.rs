@@ -77,6 +77,63 @@ async fn a_message_follows_its_predecessors_unless_its_own_sender_has_messages_o
     }
 }
 
+/// Returns a tell of one flow to the name's old address on the host `FAR`.
+fn to_old_address(sequence: u32) -> Frame {
+    let tell = message(Kind::Tell, at(ME, 2, 1), at(FAR, 3, 9), Some("n"));
+    tell.with_header(Header { flow: 16, sequence, ..tell.header })
+}
+
+impl World {
+    /// Lets `FAR` bounce the oldest frame for it, after it has rerouted that frame `reroutes` times itself.
+    fn bounce_oldest(&mut self, reroutes: u16) {
+        let oldest = self.peers.frames.lock().extract_if(.., |(to, _)| *to == FAR).next().unwrap().1;
+        let oldest = oldest.with_header(Header { flags: reroutes * flags::BOUNCED_LOW, ..oldest.header });
+        self.take_from_far(&Frame::read(back::returned(&oldest, &Why::not_run(Reason::Moved, "")).freeze()).unwrap());
+    }
+
+    /// Resolves the name to a third host, and returns the numbers of all frames that have been sent there.
+    fn resolve_to_new_host(&mut self) -> Vec<u32> {
+        self.router.resolved(&"n".into(), NamePlace { place: at(NodeId(3), 2, 2), epoch: 4 });
+        self.far().iter().filter(|frame| frame.header.to.node == NodeId(3)).map(|frame| frame.header.sequence).collect()
+    }
+}
+
+#[tokio::test]
+async fn a_move_keeps_a_flow_complete_and_in_order_in_every_interleaving() {
+    const STEPS: u32 = 7;
+    for schedule in 0..3_u32.pow(STEPS) {
+        let (mut world, mut sent, mut bounced) = (World::new(), 0, 0);
+        for step in (0..STEPS).map(|step| schedule / 3_u32.pow(step) % 3) {
+            if step == 0 {
+                world.take(W1, &to_old_address(sent));
+                sent += 1;
+            } else if step == 1 && world.far().iter().any(|frame| frame.header.to.node == FAR) {
+                world.bounce_oldest(0);
+                bounced += 1;
+            } else if bounced > 0 {
+                world.resolve_to_new_host();
+            }
+        }
+        while world.far().iter().any(|frame| frame.header.to.node == FAR) {
+            world.bounce_oldest(0);
+        }
+        assert_eq!(world.resolve_to_new_host(), Vec::from_iter(0..sent), "schedule {schedule}");
+    }
+}
+
+#[tokio::test]
+async fn a_late_bounce_is_resent_if_it_was_sent_late_and_not_if_a_worker_returned_it_late() {
+    for (order, reroutes, expected) in [([1, 0], 0, &[1, 0][..]), ([0, 1], 1, &[1])] {
+        let mut world = World::new();
+        order.into_iter().for_each(|sequence| world.take(W1, &to_old_address(sequence)));
+        world.peers.frames.lock().sort_by_key(|(_, frame)| frame.header.sequence == 0);
+        world.bounce_oldest(0);
+        world.resolve_to_new_host();
+        world.bounce_oldest(reroutes);
+        assert_eq!(world.resolve_to_new_host(), expected);
+    }
+}
+
 #[tokio::test]
 async fn a_returned_message_of_an_earlier_incarnation_is_not_resent() {
     let mut world = World::new();
