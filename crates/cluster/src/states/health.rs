@@ -7,6 +7,9 @@ use std::collections::BTreeMap;
 /// Replicas that have been quiet for this long have no save in flight, so their digests are comparable.
 const QUIET_MS: u64 = 250;
 
+/// Ends the fault of a replica that still acknowledges saves. It is part of the text, because a report cannot get another field.
+pub const SAVES_CONTINUE: &str = ". Only checkpoints fail, so saves continue until its log is full";
+
 /// The observed condition of one replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReplicaHealth {
@@ -25,6 +28,12 @@ impl ReplicaHealth {
     #[must_use]
     pub fn is_writable(&self) -> bool {
         self.report.as_ref().is_some_and(|report| report.number != 0 && report.fault.is_none())
+    }
+
+    /// Returns whether the replica acknowledges saves now, even if it will soon have to refuse them.
+    fn takes_saves(&self) -> bool {
+        let is_tolerated = |fault: &String| fault.ends_with(SAVES_CONTINUE);
+        self.report.as_ref().is_some_and(|report| report.number != 0 && report.fault.as_ref().is_none_or(is_tolerated))
     }
 
     /// Returns whether nothing is wrong with the replica.
@@ -62,7 +71,7 @@ impl StoreHealth {
             // The move may finish at any moment.
             may_lose = may_lose.min(spare(&copies.next, ReplicaHealth::is_healthy));
         }
-        let writable = replicas.iter().filter(|replica| replica.is_writable());
+        let writable = replicas.iter().filter(|replica| replica.takes_saves());
         let is_available =
             is_agreed(copies, &writable.map(|replica| (replica.node, replica.is_complete)).collect_tree());
         let is_source = |replica: &ReplicaHealth| {
@@ -137,6 +146,15 @@ mod tests {
         for third in problems {
             let health = with_third(third.clone());
             assert_eq!((health.may_lose, health.is_available, health.has_sources), (0, true, true), "{third:?}");
+        }
+    }
+
+    #[test]
+    fn the_store_is_available_while_only_checkpoints_fail() {
+        for (suffix, is_available) in [(SAVES_CONTINUE, true), ("", false)] {
+            let report = ReplicaReport { fault: Some(format!("no space{suffix}")), ..healthy_report() };
+            let health = health(&[1, 2, 3], &[], &[1, 2, 3].map(|host| (host, report.clone())));
+            assert_eq!((health.is_available, health.may_lose), (is_available, 0));
         }
     }
 

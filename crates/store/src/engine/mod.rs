@@ -115,6 +115,11 @@ impl Engine {
         self.checkpoints.fault()
     }
 
+    /// Returns whether the log takes more saves without a checkpoint.
+    pub(crate) fn log_has_room(&self) -> bool {
+        self.log.len() < LOG_BYTES_MAX
+    }
+
     /// Returns the committed states. A clone keeps its contents while the engine changes.
     pub(crate) const fn snapshot(&self) -> &Snapshot {
         &self.layers
@@ -156,13 +161,13 @@ impl Engine {
     }
 
     fn make_room(&mut self) -> Outcome {
-        if self.log.len() < LOG_BYTES_MAX {
+        if self.log_has_room() {
             return Ok(());
         }
         self.checkpoints.wait();
         self.maintain(false)?;
         match self.checkpoints.fault() {
-            Some(fault) if self.log.len() >= LOG_BYTES_MAX => Err(EngineError::Unwritable(fault.to_owned())),
+            Some(fault) if !self.log_has_room() => Err(EngineError::Unwritable(fault.to_owned())),
             _ => Ok(()),
         }
     }

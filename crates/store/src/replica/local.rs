@@ -6,8 +6,8 @@ use crate::{
     engine::{self, Batch, Engine, EngineError, Snapshot, StatePage},
 };
 use odeon_cluster::states::{
-    Cleanup, Condition, Duty, Opening, ReplicaCommand, ReplicaMark, ReplicaReport, ReplicaView, StateAnswers,
-    StateReply, StateRequest, StateSave, StateTable,
+    Cleanup, Condition, Duty, Opening, ReplicaCommand, ReplicaMark, ReplicaReport, ReplicaView, SAVES_CONTINUE,
+    StateAnswers, StateReply, StateRequest, StateSave, StateTable,
 };
 use odeon_protocol::{ConventionId, NodeId, Time, limits::STATE_REQUEST_BYTES};
 use odeon_sys::{clock::now, medium::Medium, reserve};
@@ -403,8 +403,9 @@ impl LocalReplica {
             let (mark, totals) = (engine.mark(), engine.totals());
             let serves =
                 self.is_current && self.opening.is_some_and(|opening| mark.serves(&self.view, self.me, opening));
+            let outlook = if engine.log_has_room() { SAVES_CONTINUE } else { "" };
             let checkpoint_fault =
-                || engine.checkpoint_fault().map(|why| format!("{}: {why}", self.medium.path().display()));
+                || engine.checkpoint_fault().map(|why| format!("{}: {why}{outlook}", self.medium.path().display()));
             report = ReplicaReport {
                 number: if serves { self.view.copies.number } else { 0 },
                 condition: mark.condition,

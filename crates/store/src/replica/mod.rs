@@ -158,7 +158,7 @@ impl Replica {
         let number = summary.report.number;
         ReplicaReport {
             behind: catch_up.behind(number, summary.failed_writes),
-            fault: summary.report.fault.or(stalled),
+            fault: stalled.or(summary.report.fault),
             quiet_ms: now().since(summary.changed_at).as_millis() as u64,
             compared_seconds: catch_up.compared_at(number).map(|time| now().since(time).as_secs()),
             ..summary.report
