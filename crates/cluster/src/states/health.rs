@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 /// Replicas that have been quiet for this long have no save in flight, so their digests are comparable.
 const QUIET_MS: u64 = 250;
 
-/// Ends the fault of a replica that still acknowledges saves. It is part of the text, because a report cannot get another field.
+/// The suffix of the fault text of a replica that still acknowledges saves. A new field in the report would break older agents.
 pub const SAVES_CONTINUE: &str = ". Only checkpoints fail, so saves continue until its log is full";
 
 /// The observed condition of one replica.
@@ -24,7 +24,7 @@ pub struct ReplicaHealth {
 }
 
 impl ReplicaHealth {
-    /// Returns whether the replica takes writes.
+    /// Returns whether the replica serves requests and reports no fault of its disk, not even a failing checkpoint.
     #[must_use]
     pub fn is_writable(&self) -> bool {
         self.report.as_ref().is_some_and(|report| report.number != 0 && report.fault.is_none())
