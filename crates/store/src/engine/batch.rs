@@ -6,8 +6,9 @@ use super::{
     record::{Body, Entry, Head},
 };
 use odeon_cluster::states::{CopyRecord, ReplicaMark, StateSave, StateTable};
+use odeon_protocol::simulated::RandomState;
 use serde::{Deserialize, Serialize};
-use std::{collections::BTreeMap, ops::ControlFlow, sync::Arc};
+use std::{collections::HashMap, ops::ControlFlow, sync::Arc};
 
 /// The payload of a log frame.
 #[derive(Debug, Serialize, Deserialize)]
@@ -40,7 +41,8 @@ impl Frame {
 pub(crate) struct Batch<'a> {
     committed: &'a Snapshot,
     /// Every name that was read or written, so that each one is looked up once.
-    names: BTreeMap<Arc<str>, Touched>,
+    names: Vec<(Arc<str>, Touched)>,
+    positions: HashMap<Arc<str>, usize, RandomState>,
     mark: Option<ReplicaMark>,
     unix_now: u64,
 }
@@ -57,8 +59,8 @@ impl Touched {
 }
 
 impl<'a> Batch<'a> {
-    pub(super) const fn new(committed: &'a Snapshot, unix_now: u64) -> Self {
-        Self { committed, names: BTreeMap::new(), mark: None, unix_now }
+    pub(super) fn new(committed: &'a Snapshot, unix_now: u64) -> Self {
+        Self { committed, names: Vec::new(), positions: HashMap::default(), mark: None, unix_now }
     }
 
     /// Returns the frame, and the head that each of its entries replaces.
@@ -70,10 +72,18 @@ impl<'a> Batch<'a> {
     }
 
     fn touch(&mut self, name: &str) -> Outcome<&mut Touched> {
-        if !self.names.contains_key(name) {
-            self.names.insert(name.into(), Touched { before: self.committed.head(name)?, change: None });
-        }
-        self.names.get_mut(name).ok_or_else(|| EngineError::Unwritable("a batch lost a name".to_owned()))
+        // A request touches its name several times in a row.
+        let last = self.names.last().filter(|(last, _)| **last == *name).map(|_| self.names.len() - 1);
+        let position = match last.or_else(|| self.positions.get(name).copied()) {
+            Some(position) => position,
+            None => {
+                let (before, name) = (self.committed.head(name)?, Arc::<str>::from(name));
+                self.positions.insert(name.clone(), self.names.len());
+                self.names.push((name, Touched { before, change: None }));
+                self.names.len() - 1
+            }
+        };
+        Ok(&mut self.names[position].1)
     }
 
     pub(crate) const fn set_mark(&mut self, mark: ReplicaMark) {
@@ -90,10 +100,11 @@ impl<'a> Batch<'a> {
     /// Removes up to `most` tombstones from before a time, beginning after a name. Returns where to continue.
     pub(crate) fn purge(&mut self, before: u64, after: Option<&str>, most: usize) -> Outcome<Option<Arc<str>>> {
         let mut last = None;
-        self.committed.scan(after, |name, head| {
+        let committed = self.committed;
+        committed.scan(after, |name, head| {
             // A higher promise belongs to an instance that is starting.
             if head.body == Body::Deleted && head.at < before && head.promised <= head.id.epoch {
-                self.names.insert(name.clone(), Touched { before: Some(head.clone()), change: Some(Entry::default()) });
+                self.touch(name)?.change = Some(Entry::default());
             }
             last = (self.names.len() >= most).then(|| name.clone());
             Ok(if last.is_some() { ControlFlow::Break(()) } else { ControlFlow::Continue(()) })

@@ -3,7 +3,7 @@
 use super::{
     EngineError, Outcome,
     file::{FileMeta, StateFile},
-    layers::Layer,
+    layer::Layer,
 };
 use odeon_protocol::Time;
 use odeon_sys::{clock::now, medium::Medium};
@@ -79,11 +79,11 @@ impl Checkpoints {
         self.meta = meta.or(self.meta);
         let meta = self.meta;
         let write = move || {
-            if is_retry && layer.values().any(super::record::Entry::is_deletion) {
+            if is_retry && layer.iter().any(|(_, entry)| entry.is_deletion()) {
                 // The rest can then reuse the space of the deleted states.
                 file.checkpoint(layer.iter().filter(|(_, entry)| entry.is_deletion()), None)?;
             }
-            file.checkpoint(&*layer, meta.as_ref())
+            file.checkpoint(layer.iter(), meta.as_ref())
         };
         match self.medium {
             // A simulation has one thread.

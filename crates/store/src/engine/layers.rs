@@ -3,12 +3,13 @@
 use super::{
     EngineError, Outcome,
     file::FileContents,
+    layer::Layer,
     record::{Body, Entry, Head, checksum},
 };
 use odeon_cluster::states::{CopyRecord, StateBytes, StateRecord, StateSave};
 use odeon_protocol::{limits::STATE_PAGE_BYTES, workflow::DueEntry};
 use std::{
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeSet,
     mem,
     ops::{Bound, ControlFlow},
     sync::Arc,
@@ -18,8 +19,6 @@ use std::{
 const PAGE_NAMES: usize = 4096;
 /// The size of a record in a page without its name and state, roughly.
 const RECORD_BYTES: usize = 100;
-
-pub(super) type Layer = BTreeMap<Arc<str>, Entry>;
 
 /// Records in the order of their names.
 pub(crate) type StatePage = Vec<(Arc<str>, StateRecord)>;
@@ -71,7 +70,8 @@ impl Snapshot {
     pub(super) fn freeze_deletions(&mut self) {
         if let Some(frozen) = &mut self.frozen {
             let deletions = self.active.iter().filter(|(_, entry)| entry.is_deletion());
-            Arc::make_mut(frozen).extend(deletions.map(|(name, entry)| (name.clone(), entry.clone())));
+            let frozen = Arc::make_mut(frozen);
+            deletions.for_each(|(name, entry)| frozen.entry(name).clone_from(entry));
         }
     }
 
@@ -83,7 +83,7 @@ impl Snapshot {
     pub(super) fn apply(&mut self, entries: impl IntoIterator<Item = (Arc<str>, Entry)>) {
         let active = Arc::make_mut(&mut self.active);
         for (name, Entry { head, large }) in entries {
-            let entry = active.entry(name.clone()).or_default();
+            let entry = active.entry(&name);
             let due_before = entry.due().flatten();
             let keeps_state = head.as_ref().is_some_and(Head::is_large);
             *entry = Entry { large: large.or_else(|| entry.large.take().filter(|_| keeps_state)), head };
@@ -144,11 +144,11 @@ impl Snapshot {
         after: Option<&str>,
         mut visit: impl FnMut(&Arc<str>, &Head) -> Outcome<ControlFlow<()>>,
     ) -> Outcome {
-        let range = (after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded);
-        let empty = Layer::new();
+        let start = after.map_or(Bound::Unbounded, Bound::Excluded);
+        let empty = Layer::default();
         let frozen = self.frozen.as_deref().unwrap_or(&empty);
-        let mut layers = [&*self.active, frozen].map(|layer| layer.range::<str, _>(range).peekable());
-        let mut rows = self.base()?.heads(range.0)?;
+        let mut layers = [&*self.active, frozen].map(|layer| layer.after(after).peekable());
+        let mut rows = self.base()?.heads(start)?;
         let mut row = rows.next().transpose()?;
         loop {
             let in_memory = layers.iter_mut().filter_map(|layer| layer.peek().map(|(name, _)| *name)).min();
@@ -178,10 +178,10 @@ impl Snapshot {
         after: Option<&str>,
         mut visit: impl FnMut(&str, CopyRecord) -> ControlFlow<()>,
     ) -> Outcome {
-        let range = (after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded);
-        let empty = Layer::new();
+        let start = after.map_or(Bound::Unbounded, Bound::Excluded);
+        let empty = Layer::default();
         let frozen = self.frozen.as_deref().unwrap_or(&empty);
-        let mut layers = [&*self.active, frozen].map(|layer| layer.range::<str, _>(range).peekable());
+        let mut layers = [&*self.active, frozen].map(|layer| layer.after(after).peekable());
         // Visits the names in memory up to a row of the file, and then the row unless one of them replaces it.
         let mut visit_up_to = |row: Option<(&str, CopyRecord)>| {
             while let Some(name) = layers.iter_mut().filter_map(|layer| layer.peek().map(|(name, _)| *name)).min()
@@ -198,7 +198,7 @@ impl Snapshot {
             row.map_or(ControlFlow::Continue(()), |(name, record)| visit(name, record))
         };
         let mut flow = ControlFlow::Continue(());
-        self.base()?.scan_records(range.0, |name, record| {
+        self.base()?.scan_records(start, |name, record| {
             flow = visit_up_to(Some((name, record)));
             flow
         })?;

@@ -19,9 +19,9 @@ const HEADER_BYTES: usize = 16 + 8 + 4;
 /// A file grows by its own size, within these limits.
 const GROWTH_BYTES_MIN: u64 = 128 << 10;
 const GROWTH_BYTES_MAX: u64 = 4 << 20;
-/// The size of one write of zeros. Linux may cache a write as a single unit of up to 2 MiB, and every later commit to that unit then
-/// takes time in proportion to its size.
-const ZEROS_BYTES: usize = 32 << 10;
+/// The size of one write of zeros, which is one page. Linux may cache a larger write as a single unit. Every later commit to that unit then
+/// takes time in proportion to its size, and is counted as a write of all of it, also against a container's limits.
+const ZEROS_BYTES: usize = 4 << 10;
 /// Kept free for deletions, so that an operator can make room on a full disk.
 const RESERVE_BYTES: u64 = 64 << 10;
 

@@ -17,6 +17,7 @@ mod checkpoint;
 mod due;
 mod error;
 mod file;
+mod layer;
 mod layers;
 mod log;
 mod ranges;
@@ -85,10 +86,10 @@ impl Engine {
         }
         // Until the new log exists, a crash must not be mistaken for the loss of a log.
         (meta.sequence, meta.is_open) = (found.last, false);
-        file.checkpoint(layers.freeze(), Some(&meta))?;
+        file.checkpoint(layers.freeze().iter(), Some(&meta))?;
         let log = WriteAheadLog::create(medium, meta.id, meta.sequence, loss.is_some())?;
         meta.is_open = true;
-        file.checkpoint(&layers::Layer::new(), Some(&meta))?;
+        file.checkpoint([], Some(&meta))?;
         let layers = Snapshot::new(file.read()?);
         let totals = Totals::count(&layers)?;
         // A healthy file can be several times the size of its states.
@@ -297,7 +298,7 @@ impl Engine {
         self.flush()?;
         let meta = FileMeta { sequence: self.log.sequence(), is_open: false, ..self.meta };
         let file = self.file.as_ref().ok_or_else(|| EngineError::Unwritable("the file is closed".to_owned()))?;
-        file.checkpoint(&layers::Layer::new(), Some(&meta))?;
+        file.checkpoint([], Some(&meta))?;
         Ok(self.log.remove()?)
     }
 }
