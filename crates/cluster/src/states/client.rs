@@ -9,15 +9,19 @@
 //! - **CL-3.** A replica that is slower than the quorum still gets a save for [`LINGER`]. After that it is told how many it missed.
 //! - **CL-4.** A request that still lacks its quorum is repeated to a replica that answered while it was incomplete, because that
 //!   replica may have been refilled since then.
+//! - **CL-5.** Small saves go at once only to the fastest quorum. See [`pace`].
+
+mod pace;
 
 use super::{SaveId, StateAnswers, StateBytes, StateCopies, StateReply, StateRequest, StateSave, is_agreed};
 use odeon_protocol::{
     NodeId, Reason, Time,
     control::Refusal,
-    limits::{STATE_REQUEST_BYTES, STATE_REQUESTS_MAX, STATES_WAITING_BYTES},
+    limits::{LARGE_FRAME_BYTES, STATE_REQUEST_BYTES, STATE_REQUESTS_MAX, STATES_WAITING_BYTES},
     planted::{self, Fault},
     table::PageName,
 };
+use pace::{ReplicaLatency, SPARE_DELAY};
 use std::{
     collections::{BTreeMap, VecDeque},
     mem,
@@ -128,6 +132,8 @@ pub struct StateClient<R> {
     refused: Option<String>,
     /// When a request last reached a quorum.
     progressed: Option<Time>,
+    /// When the saves that are held back from a spare replica have to be considered again.
+    due: Option<Time>,
 }
 
 #[derive(Debug)]
@@ -151,6 +157,7 @@ struct CopyWay {
     loads: VecDeque<u64>,
     under_way: Option<(u64, Vec<u64>)>,
     rests_until: Time,
+    latency: ReplicaLatency,
     /// Saves that were dropped before this replica acknowledged them.
     missed: u64,
     /// Requests that the replica answered while it was incomplete, and when they are repeated.
@@ -180,6 +187,7 @@ impl<R> Default for StateClient<R> {
             wanted: None,
             refused: None,
             progressed: None,
+            due: None,
         }
     }
 }
@@ -204,9 +212,16 @@ impl<R> StateClient<R> {
         self.requests.values().find(|asked| asked.reply.is_some()).map(|asked| asked.since)
     }
 
+    /// Returns when [`Self::handle`] has to be called next, if that may be sooner than usual.
+    #[must_use]
+    pub const fn due(&self) -> Option<Time> {
+        self.due
+    }
+
     /// Handles the events since the last call, given the current replica set, and returns the actions to execute.
     ///
-    /// Call it at least every 20 ms while the client is busy, because timeouts expire and the replica set may change.
+    /// Call it at least every 20 ms while the client is busy, because timeouts expire and the replica set may change. Also call it
+    /// at [`Self::due`].
     pub fn handle(
         &mut self,
         copies: &StateCopies,
@@ -283,6 +298,10 @@ impl<R> ClientTurn<'_, R> {
     fn answered(&mut self, copy: NodeId, turn: u64, answer: Result<StateAnswers, String>) {
         let Some(way) = self.client.ways.get_mut(&copy) else { return };
         let Some((_, asked)) = way.under_way.take_if(|(under_way, _)| *under_way == turn) else { return };
+        let is_failure = |reply: &StateReply| matches!(reply, StateReply::Failed(_));
+        let counts =
+            matches!(&answer, Ok(StateAnswers::Replies { is_whole: true, replies }) if !replies.iter().all(is_failure));
+        way.latency.answered(counts, self.now);
         let (is_whole, replies) = match answer {
             Ok(StateAnswers::Replies { is_whole, replies }) => (is_whole, replies),
             Ok(_) => return self.rest(copy, asked, MOVING),
@@ -295,7 +314,7 @@ impl<R> ClientTurn<'_, R> {
                 return self.rest(copy, asked, RETRY_DELAY);
             }
         };
-        let has_progressed = replies.iter().any(|reply| !matches!(reply, StateReply::Failed(_)));
+        let has_progressed = !replies.iter().all(is_failure);
         if has_progressed && way.missed > 0 {
             self.actions.push(ClientAction::Missed { copy, count: mem::take(&mut way.missed) });
         }
@@ -452,42 +471,64 @@ impl<R> ClientTurn<'_, R> {
             client.wanted = Some(now);
             self.actions.push(ClientAction::Want);
         }
-        for (copy, way) in &mut client.ways {
-            if way.under_way.is_some() || way.rests_until > now {
-                continue;
+        client.due = None;
+        let copies = self.copies;
+        let all = || copies.now.iter().chain(copies.next.iter().filter(|copy| !copies.now.contains(copy)));
+        for copy in all() {
+            if self.held_until(*copy).is_none() {
+                self.send_batch(*copy);
             }
-            let (mut asked, mut requests, mut bytes) = (Vec::new(), Vec::new(), 0);
-            way.loads.rotate_right(way.loads.len().min(NEWEST_LOADS));
-            // A large save and a few loads go with every batch, so that a stream of small saves cannot starve them.
-            let queues = [
-                (&mut way.saves, 0, true),
-                (&mut way.large_saves, 1, true),
-                (&mut way.loads, LOADS_PER_BATCH_MIN, false),
-            ];
-            for (queue, least, has_saves) in queues {
-                let most = STATE_REQUESTS_MAX.max(requests.len() + least);
-                let most_bytes = STATE_REQUEST_BYTES.max(bytes + least * REQUEST_BYTES);
-                while requests.len() < most
-                    && bytes < most_bytes
-                    && let Some(id) = queue.pop_front()
-                {
-                    let Some(ClientRequest { request, .. }) = client.requests.get(&id) else { continue };
-                    // A load that has become its write-back is in another queue too.
-                    if has_saves || !matches!(request, StateRequest::Save(_)) {
-                        bytes += bytes_of(request);
-                        asked.push(id);
-                        requests.push(request.clone());
-                    }
+        }
+        self.client.due = all().filter_map(|copy| self.held_until(*copy)).min();
+    }
+
+    /// Returns until when the waiting saves are held back from a replica, if they are (CL-5).
+    fn held_until(&self, copy: NodeId) -> Option<Time> {
+        let StateClient { ways, requests, bytes, .. } = &*self.client;
+        let way = ways
+            .get(&copy)
+            .filter(|way| way.under_way.is_none() && way.large_saves.is_empty() && way.loads.is_empty())?;
+        let oldest = requests.get(way.saves.front()?)?;
+        // A batch that outgrows a small frame could not use the data link.
+        if !self.copies.next.is_empty() || *bytes >= LARGE_FRAME_BYTES / 2 {
+            return None;
+        }
+        let spare_until = pace::spare_until(copy, ways.iter().map(|(node, way)| (*node, way.latency)), self.now)?;
+        Some(spare_until.min(oldest.since + SPARE_DELAY)).filter(|until| self.now < *until)
+    }
+
+    fn send_batch(&mut self, copy: NodeId) {
+        let (client, now) = (&mut *self.client, self.now);
+        let is_free = |way: &&mut CopyWay| way.under_way.is_none() && way.rests_until <= now;
+        let Some(way) = client.ways.get_mut(&copy).filter(is_free) else { return };
+        let (mut asked, mut requests, mut bytes) = (Vec::new(), Vec::new(), 0);
+        way.loads.rotate_right(way.loads.len().min(NEWEST_LOADS));
+        // A large save and a few loads go with every batch, so that a stream of small saves cannot starve them.
+        let queues =
+            [(&mut way.saves, 0, true), (&mut way.large_saves, 1, true), (&mut way.loads, LOADS_PER_BATCH_MIN, false)];
+        for (queue, least, has_saves) in queues {
+            let most = STATE_REQUESTS_MAX.max(requests.len() + least);
+            let most_bytes = STATE_REQUEST_BYTES.max(bytes + least * REQUEST_BYTES);
+            while requests.len() < most
+                && bytes < most_bytes
+                && let Some(id) = queue.pop_front()
+            {
+                let Some(ClientRequest { request, .. }) = client.requests.get(&id) else { continue };
+                // A load that has become its write-back is in another queue too.
+                if has_saves || !matches!(request, StateRequest::Save(_)) {
+                    bytes += bytes_of(request);
+                    asked.push(id);
+                    requests.push(request.clone());
                 }
             }
-            if requests.is_empty() {
-                continue;
-            }
-            client.next += 1;
-            way.under_way = Some((client.next, mem::take(&mut asked)));
-            let (copy, turn, number) = (*copy, client.next, client.number);
-            self.actions.push(ClientAction::Ask { copy, turn, number, requests });
         }
+        if requests.is_empty() {
+            return;
+        }
+        client.next += 1;
+        way.under_way = Some((client.next, asked));
+        way.latency.sent(now);
+        self.actions.push(ClientAction::Ask { copy, turn: client.next, number: client.number, requests });
     }
 }
 

@@ -98,8 +98,9 @@ impl ClientDriver {
         let messages = self.keeper.asked.clone();
         let mut client = StateClient::default();
         loop {
+            let wait = client.due().map_or(POLL_INTERVAL, |due| due.since(now()).min(POLL_INTERVAL));
             let batch = match client.is_busy() {
-                true => timeout(POLL_INTERVAL, messages.take()).await.unwrap_or_default(),
+                true => timeout(wait, messages.take()).await.unwrap_or_default(),
                 false => messages.take().await,
             };
             let mut events = Vec::with_capacity(batch.len());

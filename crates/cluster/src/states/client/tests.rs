@@ -157,3 +157,64 @@ fn requests_complete_once_a_replica_that_they_need_has_been_refilled() {
     }
     assert_eq!(harness.replies, [("a", Ok(StateOutcome::Saved)), ("b", Ok(StateOutcome::Loaded(None)))]);
 }
+
+const MILLISECOND: Duration = Duration::from_millis(1);
+
+/// Returns a client that has seen the replicas take 1, 2 and 3 ms.
+fn with_known_latencies() -> Harness {
+    let mut harness = Harness::default();
+    harness.handle(vec![save("first")]);
+    for host in 1..=3 {
+        harness.pass(MILLISECOND);
+        harness.answer(host, 0);
+    }
+    harness.replies.clear();
+    harness
+}
+
+fn asked_hosts(harness: &Harness) -> Vec<u64> {
+    (1..=3).filter(|host| harness.batches.contains_key(&node(*host))).collect()
+}
+
+#[test]
+fn the_slowest_replica_gets_its_saves_together_and_soon() {
+    let (mut harness, saves) = (with_known_latencies(), SPARE_DELAY.as_millis() as usize);
+    for _ in 0..saves {
+        harness.handle(vec![save("a")]);
+        assert_eq!(asked_hosts(&harness), [1, 2]);
+        assert!(harness.client.due().is_some_and(|due| due <= harness.now + SPARE_DELAY));
+        harness.pass(MILLISECOND);
+        [1, 2].into_iter().for_each(|host| harness.answer(host, 0));
+    }
+    assert_eq!((harness.replies.len(), harness.batches[&node(3)].1.len()), (saves, saves));
+    harness.answer(3, 0);
+    assert!(!harness.client.is_busy() && harness.client.due().is_none());
+}
+
+#[test]
+fn the_spare_replaces_a_replica_that_hangs_or_is_incomplete() {
+    for hangs in [true, false] {
+        let mut harness = Harness { incomplete: Some(2), ..with_known_latencies() };
+        harness.handle(vec![save("a")]);
+        harness.answer(1, 0);
+        match hangs {
+            true => harness.pass(harness.client.due().unwrap().since(harness.now)),
+            false => harness.answer(2, 0),
+        }
+        assert!(harness.now <= Time::ZERO + 9 * MILLISECOND);
+        harness.answer(3, 0);
+        assert_eq!(harness.replies, [("a", Ok(StateOutcome::Saved))]);
+        harness.handle(vec![save("b")]);
+        [1, 3].into_iter().for_each(|host| harness.answer(host, 0));
+        assert_eq!(harness.replies.len(), 2, "later saves do not wait");
+    }
+}
+
+#[test]
+fn loads_and_large_saves_go_to_all_replicas_at_once() {
+    for request in [load("a"), save_of_size("a", LARGE_SAVE_BYTES)] {
+        let mut harness = with_known_latencies();
+        harness.handle(vec![request]);
+        assert_eq!(asked_hosts(&harness), [1, 2, 3]);
+    }
+}
