@@ -189,3 +189,44 @@ async fn a_state_from_before_the_folder_was_set_is_written_to_it() {
     assert_eq!(system.named::<Total>("a").ask(Add(1)).await.unwrap(), 6);
     system.stop().await;
 }
+
+/// A copy of the folder of a running program is what a crash would leave.
+#[tokio::test]
+async fn simultaneous_saves_share_the_journal_and_survive_a_crash() {
+    let (folder, crashed) = (tempdir().unwrap(), tempdir().unwrap());
+    let system = open(folder.path()).unwrap();
+    let add_to_all = async |system: &System, amount| {
+        let totals = (0..50).map(|key| system.named::<Total>(key.to_string()));
+        let asks: Vec<_> = totals.map(|total| tokio::spawn(async move { total.ask(Add(amount)).await })).collect();
+        let mut values = Vec::new();
+        for ask in asks {
+            values.push(ask.await.unwrap().unwrap());
+        }
+        values
+    };
+    let (journal, mut rounds) = (folder.path().join("journal"), 0);
+    // A checkpoint that begins during the copy renames the journal, and the round is then repeated.
+    loop {
+        rounds += 1;
+        assert!(rounds < 100, "the journal is never used");
+        assert_eq!(add_to_all(&system, 1).await, [rounds; 50]);
+        fs::remove_dir_all(&crashed).and_then(|()| fs::create_dir(&crashed)).unwrap();
+        let mut files = fs::read_dir(&folder).unwrap().map(Result::unwrap);
+        let is_copied = files.all(|file| fs::copy(file.path(), crashed.path().join(file.file_name())).is_ok());
+        if is_copied && journal.exists() && !journal.with_extension("old").exists() {
+            break;
+        }
+    }
+    assert!(system.delete(&system.named::<Total>("7")).await.unwrap());
+    assert!(!folder.path().join("folder.total%2f7.state").exists());
+    system.stop().await;
+
+    for (folder, deleted) in [(&crashed, None), (&folder, Some(7))] {
+        let system = open(folder.path()).unwrap();
+        assert_eq!(system.keys::<Total>().all().await.unwrap().len(), 50 - deleted.iter().count());
+        let expected: Vec<_> = (0..50).map(|key| if deleted == Some(key) { 0 } else { rounds }).collect();
+        assert_eq!(add_to_all(&system, 0).await, expected);
+        system.stop().await;
+        assert!(!folder.path().join("journal").exists() && !folder.path().join("journal.old").exists());
+    }
+}

@@ -18,8 +18,9 @@ use odeon_protocol::{
     hash::{fnv1a, fnv1a_from},
     state::{SaveId, StateBytes, unhex},
 };
+use serde::{Deserialize, Serialize};
 use std::{
-    fs::{self, OpenOptions},
+    fs::{self, File, OpenOptions},
     io::{self, Write},
     os::unix::fs::OpenOptionsExt,
     path::{Path, PathBuf},
@@ -36,10 +37,12 @@ const MAGIC_1: &str = "odeon state 1\n";
 const FILE_NAME_BYTES: usize = 200;
 /// Whether the usual file system ignores case. Capitals are then encoded too, because `Ann` and `ann` would share a file.
 const IGNORES_CASE: bool = cfg!(target_os = "macos");
+const OPEN_FILES_MAX: usize = 32;
 /// No clock produces a larger epoch, and counting on from one could overflow.
 const EPOCH_MAX: u64 = u64::MAX / 2;
 
-#[derive(Debug, PartialEq, Eq)]
+/// The journal stores it as postcard.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct StateFile {
     pub(super) name: Arc<str>,
     pub(super) id: SaveId,
@@ -78,11 +81,28 @@ impl StateFile {
 
     /// Replaces the file. The caller syncs the folder.
     pub(super) fn write(&self, path: &Path) -> io::Result<()> {
-        let temporary = path.with_extension("new");
-        let mut file = OpenOptions::new().create(true).truncate(true).write(true).mode(0o600).open(&temporary)?;
-        file.write_all(&self.encode())?;
-        file.sync_data()?;
-        fs::rename(temporary, path)
+        self.write_draft(path)?.sync_data()?;
+        fs::rename(draft_of(path), path)
+    }
+
+    /// Replaces several state files, which is faster than one after the other. The caller syncs the folder.
+    pub(super) fn write_all(files: &[Self], folder: &Path) -> Vec<io::Result<()>> {
+        let mut results = Vec::with_capacity(files.len());
+        for some in files.chunks(OPEN_FILES_MAX) {
+            let paths: Vec<_> = some.iter().map(|file| path_of(folder, &file.name)).collect();
+            let drafts: Vec<_> =
+                some.iter().zip(&paths).map(|(file, path)| file.write_draft(path).inspect(begin_sync)).collect();
+            let synced: Vec<_> = drafts.into_iter().map(|draft| draft?.sync_data()).collect();
+            let rename =
+                |(synced, path): (io::Result<()>, &PathBuf)| synced.and_then(|()| fs::rename(draft_of(path), path));
+            results.extend(synced.into_iter().zip(&paths).map(rename));
+        }
+        results
+    }
+
+    fn write_draft(&self, path: &Path) -> io::Result<File> {
+        let mut file = OpenOptions::new().create(true).truncate(true).write(true).mode(0o600).open(draft_of(path))?;
+        file.write_all(&self.encode()).map(|()| file)
     }
 
     fn encode(&self) -> Vec<u8> {
@@ -108,6 +128,19 @@ impl StateFile {
         let name = str::from_utf8(name).ok()?.into();
         (id.epoch <= EPOCH_MAX).then(|| Self { name, id, state: state.to_vec().into() })
     }
+}
+
+fn draft_of(path: &Path) -> PathBuf {
+    path.with_extension("new")
+}
+
+/// Starts to write a file to the disk without waiting, so that the syncs of several files overlap.
+pub(super) fn begin_sync(file: &File) {
+    // Linux has to write the pages before it can drop them. A failure only makes the sync slower.
+    #[cfg(target_os = "linux")]
+    let _ = rustix::fs::fadvise(file, 0, None, rustix::fs::Advice::DontNeed);
+    #[cfg(not(target_os = "linux"))]
+    let _ = file;
 }
 
 /// Returns the path of an actor's file. Bytes that are not safe in a file name are percent-encoded.

@@ -1,11 +1,13 @@
 //! A folder of state files, and the thread that reads and writes them.
 //!
 //! Reads go through the same queue as writes, so an actor never starts from a state that is still being written. The file `.lock`
-//! is locked while a program uses the folder.
+//! is locked while a program uses the folder. A few saves go directly to their files, and more share a [`GroupCommit`].
 
 use super::{
     creations::StoredCreation,
     file::{CREATION, FileError, StateFile, path_of},
+    group_commit::{GroupCommit, StateReader},
+    journal::Record,
     page_files::PageFolders,
     scan::{RenamedFiles, Scan},
 };
@@ -21,16 +23,23 @@ use odeon_protocol::{
 };
 use rustix::fs::{FlockOperation, flock};
 use std::{
-    collections::HashMap,
+    collections::{HashMap, HashSet},
     fmt::Display,
     fs::{self, File, OpenOptions},
-    io, iter, mem,
+    io, mem,
     os::unix::fs::OpenOptionsExt,
     path::{Path, PathBuf},
-    sync::{Arc, mpsc},
+    sync::{
+        Arc,
+        mpsc::{self, RecvTimeoutError},
+    },
     thread,
+    time::Instant,
 };
 use tokio::sync::oneshot;
+
+/// The number of simultaneous saves from which they go to the journal.
+const GROUP_SAVES_MIN: usize = 4;
 
 pub(super) type Loaded = Result<Option<StateBytes>, Refusal>;
 
@@ -51,7 +60,7 @@ pub(super) enum Request {
 }
 
 pub(super) struct StateFolder {
-    pub(super) path: PathBuf,
+    pub(super) states: StateReader,
     requests: mpsc::Sender<Request>,
     thread: thread::JoinHandle<()>,
 }
@@ -70,13 +79,14 @@ impl StateFolder {
             .map_err(|_| at(folder, &"the folder is in use by another program. Give each program its own folder"))?;
         // The program may change its working directory later.
         let path = std::path::absolute(folder).map_err(|error| at(folder, &error))?;
-        let mut scan = Scan::of(&path, found).map_err(|error| at(folder, &error))?;
+        let group = GroupCommit::open(&path).map_err(|error| at(folder, &error))?;
+        let mut scan = Scan::of(&group.states, found).map_err(|error| at(folder, &error))?;
         let (renamed, tables) = (mem::take(&mut scan.renamed), mem::take(&mut scan.tables));
-        let ((requests, queue), served) = (mpsc::channel(), path.clone());
+        let ((requests, queue), states) = (mpsc::channel(), group.states.clone());
         let thread = thread::Builder::new()
             .name("odeon-states".to_owned())
-            .spawn(move || serve(&served, &renamed, tables, &queue, &lock))?;
-        Ok((Self { path, requests, thread }, scan))
+            .spawn(move || serve(group, &renamed, tables, &queue, &lock))?;
+        Ok((Self { states, requests, thread }, scan))
     }
 
     /// Queues a request. Returns it if the thread has ended. Dropping it then fails it.
@@ -106,10 +116,12 @@ struct Change {
 
 impl Change {
     /// The state comes first, so that an interrupted deletion leaves no state without its creation.
-    fn apply(&self, folder: &Path, name: &Arc<str>) -> io::Result<()> {
+    fn apply(&self, folder: &Path, name: &Arc<str>, has_record: bool) -> io::Result<()> {
         let path = path_of(folder, name);
-        if let Some(state) = &self.state {
-            state.as_ref().map_or_else(|| remove(&path), |file| file.write(&path))?;
+        match &self.state {
+            Some(Some(file)) if !has_record => file.write(&path)?,
+            Some(None) => remove(&path)?,
+            _ => {}
         }
         let Some(creation) = &self.creation else { return Ok(()) };
         let path = path.with_extension(CREATION);
@@ -117,18 +129,37 @@ impl Change {
         let file = creation.to_file(name.clone()).map_err(io::Error::other)?;
         if StateFile::read(&path).is_ok_and(|stored| stored == file) { Ok(()) } else { file.write(&path) }
     }
+
+    /// Returns the record that the journal needs for this change.
+    fn record(&self, name: &Arc<str>, is_journaled: bool, is_in_group: bool) -> Option<Record> {
+        match self.state.as_ref()? {
+            Some(file) => (is_journaled || is_in_group).then(|| Record::Saved(file.clone())),
+            None => is_journaled.then(|| Record::Released(name.clone())),
+        }
+    }
+
+    const fn is_save(&self) -> bool {
+        matches!(self.state, Some(Some(_)))
+    }
 }
 
 fn serve(
-    folder: &Path,
+    mut group: GroupCommit,
     renamed: &RenamedFiles,
     mut tables: PageFolders,
     queue: &mpsc::Receiver<Request>,
     _lock: &File,
 ) {
-    while let Ok(first) = queue.recv() {
+    loop {
+        let first = match group.due() {
+            Some(due) => queue.recv_timeout(due.saturating_duration_since(Instant::now())),
+            None => queue.recv().map_err(Into::into),
+        };
+        if matches!(first, Err(RecvTimeoutError::Disconnected)) {
+            break;
+        }
         let (mut changes, mut reads, mut pages) = (HashMap::<_, Change>::new(), Vec::new(), Vec::new());
-        for request in iter::once(first).chain(queue.try_iter()) {
+        for request in first.into_iter().chain(queue.try_iter()) {
             match request {
                 Request::Write(file, receipt) => {
                     let change = changes.entry(file.name.clone()).or_default();
@@ -150,17 +181,21 @@ fn serve(
             }
         }
         for (request, reply) in pages {
-            if let Err(Err(refusal)) = reply.send(tables.answer(folder, request)) {
+            if let Err(Err(refusal)) = reply.send(tables.answer(&group.states, request)) {
                 tracing::error!(error = refusal.text, "the pages of a table could not be read or written");
             }
         }
         if !changes.is_empty() {
-            commit(folder, changes, &mut tables);
+            commit(&mut group, changes, &mut tables);
         }
         for (name, reply) in reads {
             // The actor may have been killed in the meantime.
-            drop(reply.send(read(&path_of(folder, &name), renamed.get(&name))));
+            drop(reply.send(read(&group.states, &name, renamed.get(&name))));
         }
+        group.maintain();
+    }
+    if let Err(error) = group.flush() {
+        tracing::warn!(%error, "some states stay in the state folder's journal, from which the next start reads them");
     }
 }
 
@@ -171,15 +206,29 @@ pub(super) fn refusal(folder: &Path, error: &io::Error) -> Refusal {
     )
 }
 
-/// Applies the changes, syncs the folder once, and answers the receipts.
-fn commit(folder: &Path, changes: HashMap<Arc<str>, Change>, tables: &mut PageFolders) {
+/// Commits the changes with at most one sync of the journal and one of the folder, and answers the receipts.
+fn commit(group: &mut GroupCommit, changes: HashMap<Arc<str>, Change>, tables: &mut PageFolders) {
+    let folder = &group.states.folder.clone();
     let refusal = |error| refusal(folder, &error);
+    let is_in_group = changes.values().filter(|change| change.is_save()).count() >= GROUP_SAVES_MIN;
+    let record =
+        |(name, change): (&Arc<str>, &Change)| change.record(name, group.states.is_journaled(name), is_in_group);
+    let records: Vec<_> = changes.iter().filter_map(record).collect();
+    let recorded: HashSet<_> = records.iter().map(|record| record.name().clone()).collect();
+    let journaled = if records.is_empty() { Ok(()) } else { group.commit(records).map_err(refusal) };
+    let repaired = group.repair().map_err(refusal);
+    let mut has_changed_files = false;
     let apply = |(name, change): (Arc<str>, Change)| {
-        let result = change.apply(folder, &name);
-        (name, result.map_err(refusal), change)
+        let has_record = recorded.contains(&name);
+        let mut result = if has_record { journaled.clone() } else { repaired.clone() };
+        if !(has_record && change.is_save() && change.creation.is_none()) {
+            has_changed_files = true;
+            result = result.and_then(|()| change.apply(folder, &name, has_record).map_err(refusal));
+        }
+        (name, result, change)
     };
     let applied: Vec<_> = changes.into_iter().map(apply).collect();
-    let synced = File::open(folder).and_then(|folder| folder.sync_all()).map_err(refusal);
+    let synced = if has_changed_files { sync_folder(folder).map_err(refusal) } else { Ok(()) };
     for (name, result, Change { state, receipts, .. }) in applied {
         let result = result.and_then(|()| synced.clone());
         if let (Ok(()), Some(state)) = (&result, state)
@@ -206,8 +255,13 @@ pub(super) fn remove(path: &Path) -> io::Result<()> {
     }
 }
 
-fn read(path: &Path, renamed: Option<&PathBuf>) -> Loaded {
-    match StateFile::read(path) {
+pub(super) fn sync_folder(folder: &Path) -> io::Result<()> {
+    File::open(folder)?.sync_all()
+}
+
+fn read(states: &StateReader, name: &str, renamed: Option<&PathBuf>) -> Loaded {
+    let path = &path_of(&states.folder, name);
+    match states.read(name) {
         Ok(file) => Ok(Some(file.state)),
         // Without the folder, a missing file does not show that the actor is new.
         Err(error) if error.is_missing() && path.with_file_name(".lock").exists() => {

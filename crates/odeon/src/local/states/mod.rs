@@ -3,7 +3,9 @@
 mod creations;
 mod file;
 mod folder;
+mod group_commit;
 mod index;
+mod journal;
 mod memory;
 mod page_files;
 mod review;
@@ -128,9 +130,8 @@ impl LocalStates {
             return Err(Error::other(text));
         };
         // A file takes precedence over a state that was saved before the folder was set.
-        for (file, pages) in
-            mem::take(states).into_files().filter(|(file, _)| !path_of(&folder.path, &file.name).exists())
-        {
+        let is_stored = |name: &str| folder.states.is_journaled(name) || path_of(&folder.states.folder, name).exists();
+        for (file, pages) in mem::take(states).into_files().filter(|(file, _)| !is_stored(&file.name)) {
             pages.into_iter().for_each(|page| drop(folder.send(Request::Pages(page, oneshot::channel().0))));
             folder.send(Request::Write(file, None));
         }

@@ -3,8 +3,9 @@
 //! A file holds only the page, because its pointer has its hash. It is written in place, because no root uses that slot meanwhile.
 
 use super::{
-    file::{StateFile, path_of},
-    folder::{refusal, remove},
+    file::{StateFile, begin_sync, path_of},
+    folder::{refusal, remove, sync_folder},
+    group_commit::StateReader,
 };
 use odeon_protocol::{
     state::StateBytes,
@@ -26,8 +27,8 @@ pub(super) const TABLES: &str = "tables";
 pub(super) struct PageFolders(pub(super) HashSet<PathBuf>);
 
 impl PageFolders {
-    pub(super) fn answer(&mut self, folder: &Path, PageRequest { owner, action }: PageRequest) -> PageReply {
-        let state = path_of(folder, &owner);
+    pub(super) fn answer(&mut self, states: &StateReader, PageRequest { owner, action }: PageRequest) -> PageReply {
+        let state = path_of(&states.folder, &owner);
         let tables = state.with_extension(TABLES);
         let answered = match action {
             PageAction::Read(table, pointers) => {
@@ -37,7 +38,7 @@ impl PageFolders {
                 self.0.insert(tables.clone());
                 write(&tables.join(table.to_string()), &pages).map(|()| Vec::new())
             }
-            PageAction::ReadState => Ok(vec![Some(StateFile::read(&state).map_err(|error| error.at(&state))?.state)]),
+            PageAction::ReadState => Ok(vec![Some(states.read(&owner).map_err(|error| error.at(&state))?.state)]),
         };
         answered.map_err(|error| refusal(&tables, &error))
     }
@@ -80,7 +81,8 @@ fn write(table: &Path, pages: &[PageWrite]) -> io::Result<()> {
             None => remove(&path)?,
         }
     }
+    written.iter().for_each(begin_sync);
     written.iter().try_for_each(File::sync_data)?;
     // The table's folder and the actor's may be new.
-    table.ancestors().take(3).try_for_each(|folder| File::open(folder)?.sync_all())
+    table.ancestors().take(3).try_for_each(sync_folder)
 }

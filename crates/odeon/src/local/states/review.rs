@@ -2,11 +2,7 @@
 //!
 //! A type is reviewed when the folder is opened, or else before its first actor loads a state.
 
-use super::{
-    LocalStates, Place,
-    file::{StateFile, path_of},
-    page_files::PageFolders,
-};
+use super::{LocalStates, Place, file::StateFile, group_commit::StateReader, page_files::PageFolders};
 use crate::core::ActorType;
 use odeon_cluster::rollout::{
     WorkerSchema,
@@ -16,16 +12,7 @@ use odeon_cluster::table::{Pages, has_tables, run_now};
 use odeon_cluster::workflow::overflow::with_backlog;
 use odeon_protocol::{Reason, control::Refusal, erase::boxed};
 use parking_lot::Mutex;
-use std::{
-    collections::HashMap,
-    fs,
-    future::ready,
-    io,
-    ops::Bound,
-    path::{Path, PathBuf},
-    sync::Arc,
-    time::UNIX_EPOCH,
-};
+use std::{collections::HashMap, fs, future::ready, io, ops::Bound, path::Path, sync::Arc, time::UNIX_EPOCH};
 
 const ALLOW_DATA_LOSS: &str = "ODEON_ALLOW_DATA_LOSS";
 
@@ -39,11 +26,11 @@ pub(in crate::local) struct TypeReviews(Mutex<HashMap<&'static str, Result<(), R
 impl TypeReviews {
     /// Refuses a type that would reset a stored value.
     pub(in crate::local) fn check_type(&self, states: &LocalStates, kind: &'static ActorType) -> Result<(), Refusal> {
-        let Some(folder) = states.folder() else { return Ok(()) };
+        let Some(reader) = states.reader() else { return Ok(()) };
         let review_and_record = || {
-            let path = folder.join(SchemaRecords::FILE);
+            let path = reader.folder.join(SchemaRecords::FILE);
             let mut records = read_records(&path);
-            let accepted = review(&folder, &records, kind, || states.names_by_type(kind.name))?;
+            let accepted = review(&reader, &records, kind, || states.names_by_type(kind.name))?;
             if records.merge(accepted)
                 && let Err(error) = write_records(&path, &records)
             {
@@ -64,8 +51,8 @@ impl TypeReviews {
         self.check_type(states, kind)?;
         // A freely chosen name may be stored with no type or with another one. The type's review has not seen such a state.
         let is_unseen = states.contains(name) && !states.has_type(name, kind.name);
-        let Some(folder) = states.folder().filter(|_| is_unseen) else { return Ok(()) };
-        review(&folder, &SchemaRecords::default(), kind, || (vec![name.clone()], Vec::new())).map(drop)
+        let Some(reader) = states.reader().filter(|_| is_unseen) else { return Ok(()) };
+        review(&reader, &SchemaRecords::default(), kind, || (vec![name.clone()], Vec::new())).map(drop)
     }
 }
 
@@ -81,8 +68,8 @@ impl LocalStates {
         }
     }
 
-    fn folder(&self) -> Option<PathBuf> {
-        if let Place::Folder(folder) = &self.0.lock().place { Some(folder.path.clone()) } else { None }
+    fn reader(&self) -> Option<StateReader> {
+        if let Place::Folder(folder) = &self.0.lock().place { Some(folder.states.clone()) } else { None }
     }
 
     fn has_type(&self, name: &str, type_name: &str) -> bool {
@@ -102,7 +89,7 @@ impl LocalStates {
 
 /// Returns the new records, and logs their problems.
 fn review(
-    folder: &Path,
+    states: &StateReader,
     records: &SchemaRecords,
     kind: &'static ActorType,
     names: impl FnOnce() -> ReviewedNames,
@@ -111,13 +98,13 @@ fn review(
     let mut review = changed.review();
     let (own, others) = if changed.is_empty() { ReviewedNames::default() } else { names() };
     // A damaged file is reported when its actor starts.
-    let read = |name: &Arc<str>| StateFile::read(&path_of(folder, name)).ok();
+    let read = |name: &Arc<str>| states.read(name).ok();
     for file in others.iter().filter_map(read) {
-        let whole = run_now(with_backlog(&pages_of(folder, kind, &file), &file.state.0))?;
+        let whole = run_now(with_backlog(&pages_of(states, kind, &file), &file.state.0))?;
         review.check_messages(&file.name, "", whole.as_deref().unwrap_or(&file.state.0));
     }
     for file in own.iter().filter_map(read) {
-        let pages = pages_of(folder, kind, &file);
+        let pages = pages_of(states, kind, &file);
         let whole = run_now(with_backlog(&pages, &file.state.0))?;
         review.check_state(&file.name, kind.name, file.id.epoch, whole.as_deref().unwrap_or(&file.state.0));
         if has_tables(&file.state.0) {
@@ -132,7 +119,7 @@ fn review(
         let text = format!(
             "this build would lose data in {}: {why}. No state was changed. To accept the loss, start the program \
              once with {ALLOW_DATA_LOSS}=1",
-            folder.display()
+            states.folder.display()
         );
         return Err(Refusal { reason: Reason::StartFailed, text });
     }
@@ -140,9 +127,9 @@ fn review(
     Ok(accepted)
 }
 
-fn pages_of(folder: &Path, kind: &ActorType, file: &StateFile) -> Pages {
-    let folder = folder.to_owned();
-    let send = Box::new(move |request| boxed(ready(PageFolders::default().answer(&folder, request))));
+fn pages_of(states: &StateReader, kind: &ActorType, file: &StateFile) -> Pages {
+    let states = states.clone();
+    let send = Box::new(move |request| boxed(ready(PageFolders::default().answer(&states, request))));
     Pages { owner: file.name.clone(), type_name: kind.name.into(), send }
 }
 

@@ -3,6 +3,7 @@
 use super::{
     creations::{Creations, StoredCreation},
     file::{CREATION, FileError, STATE, StateFile, name_of},
+    group_commit::StateReader,
     page_files::{PageFolders, TABLES},
 };
 use std::{
@@ -27,10 +28,10 @@ pub(super) struct Scan {
 }
 
 impl Scan {
-    /// Verifies the files one at a time, and calls `found` for each intact state.
-    pub(super) fn of(folder: &Path, mut found: impl FnMut(&StateFile)) -> io::Result<Self> {
+    /// Verifies the files one at a time, and calls `found` for each intact state. The states of the journal come last.
+    pub(super) fn of(states: &StateReader, mut found: impl FnMut(&StateFile)) -> io::Result<Self> {
         let mut scan = Self::default();
-        for entry in fs::read_dir(folder)? {
+        for entry in fs::read_dir(&states.folder)? {
             let path = entry?.path();
             let read = match path.extension().and_then(|extension| extension.to_str()) {
                 Some(STATE) => scan.read_state(&path).map(|file| found(&file)),
@@ -44,6 +45,10 @@ impl Scan {
             if let Err(error) = read {
                 tracing::error!(file = %path.display(), %error, "a file in the state folder cannot be used");
             }
+        }
+        for file in states.all_journaled() {
+            scan.latest_epoch = scan.latest_epoch.max(file.id.epoch);
+            found(&file);
         }
         Ok(scan)
     }
