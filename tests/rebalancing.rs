@@ -1,10 +1,11 @@
-//! Actors spread onto a host that joins.
+//! Actors spread onto a host that joins, and away from a host that is busy.
 
 use crate::{
     boards::{self, Game, host, names_on},
     harness::{Convention, executable, wait_for, wait_within},
 };
-use std::time::Duration;
+use serde_json::{Value, json};
+use std::time::{Duration, Instant};
 
 #[test]
 fn an_operator_rebalances_hosts_that_do_not_do_it_by_themselves() {
@@ -67,7 +68,7 @@ fn a_fourth_host_that_joins_under_load_gets_its_share() {
     let count = |convention: &Convention| host(convention).json(&["status"])["names"].as_u64();
     wait_within(Duration::from_secs(120), "all boards", || (count(&convention)? >= BOARDS as u64).then_some(()));
 
-    let (token, began) = (convention.token("member"), std::time::Instant::now());
+    let (token, began) = (convention.token("member"), Instant::now());
     convention.spawn(&token, &args).ready();
     let share = wait_within(Duration::from_secs(60), "the moves to end", || {
         game.await_progress(&convention);
@@ -78,4 +79,76 @@ fn a_fourth_host_that_joins_under_load_gets_its_share() {
     println!("the new host had {share} of {BOARDS} actors after {:?}", began.elapsed());
     assert!((2000..=3000).contains(&share), "{share}");
     game.finish_without_loss(&convention, "rebalancing");
+}
+
+/// Starts twenty boards on the first host, and sends them this many scores a second together.
+fn begin_hot_game(convention: &Convention, type_name: &str, per_second: u64) -> Game {
+    for key in 0..20 {
+        let name = format!("{type_name}/hot{key}");
+        boards::score(host(convention), &name, 0);
+        host(convention).json(&["move", &name, &convention.agents[0].name]);
+    }
+    Game::of(convention, &json!({ "prefix": format!("{type_name}/hot"), "boards": 20, "per_second": per_second }))
+}
+
+/// Returns the number of hot boards on each of the three voters.
+fn hot_boards(convention: &Convention) -> Vec<usize> {
+    let names = host(convention).json(&["names", "--search", "/hot"]);
+    let on = |host: &str| names.as_array().expect("a list").iter().filter(|name| name["host"] == host).count();
+    convention.agents[..3].iter().map(|agent| on(&agent.name)).collect()
+}
+
+#[test]
+fn an_operator_sees_why_hot_actors_would_move_and_moves_them() {
+    let worker = boards::worker(1);
+    let convention = boards::start(&["--worker", &worker, "--rebalance", "off"]);
+    let game = begin_hot_game(&convention, "probe.board.lazy", 1500);
+    let is_by_load = |moves: &Value| moves["actors"][0].is_string();
+    let plan = wait_for("a plan by load", || {
+        game.await_progress(&convention);
+        let plan = host(&convention).json(&["rebalance", "--dry-run"])[0].take();
+        Some(plan).filter(|plan| plan["moves"].as_array().is_some_and(|moves| moves.iter().any(is_by_load)))
+    });
+    assert!(plan["work"].as_f64() >= Some(0.05), "{plan}");
+    let text = host(&convention).odeon(&["rebalance", "--dry-run"]).out;
+    assert!(text.contains("times its share of the work: \"probe.board.lazy/hot"), "{text}");
+    assert_eq!(hot_boards(&convention), [20, 0, 0]);
+
+    host(&convention).json(&["rebalance"]);
+    assert!(hot_boards(&convention).iter().all(|count| *count > 0), "{:?}", hot_boards(&convention));
+    game.finish_without_loss(&convention, "rebalancing by load");
+}
+
+#[test]
+#[ignore = "it takes two minutes; `.ci/long rebalancing` runs it"]
+fn twenty_hot_actors_among_ten_thousand_spread_and_then_stay() {
+    let worker = boards::worker(1);
+    let convention = boards::start(&["--worker", &worker]);
+    let (quiet, hot) =
+        (Game::begin(&convention, "probe.board", 9980, 200), begin_hot_game(&convention, "probe.board", 2000));
+    let began = Instant::now();
+    let work = wait_within(Duration::from_secs(60), "no host to have half of the work", || {
+        hot.await_progress(&convention);
+        let hosts = host(&convention).json(&["rebalance", "--dry-run"]);
+        let work: Vec<f64> = hosts.as_array()?[..3].iter().filter_map(|host| host["work"].as_f64()).collect();
+        let is_even = work.iter().all(|own| *own < work.iter().sum::<f64>() / 2.0);
+        (is_even && hot_boards(&convention).iter().all(|count| (1..10).contains(count))).then_some(work)
+    });
+    println!(
+        "after {:?}, the hosts had {:?} hot actors and {work:?} cores of work",
+        began.elapsed(),
+        hot_boards(&convention)
+    );
+
+    let places = || {
+        let names = host(&convention).json(&["names"]);
+        Vec::from_iter(names.as_array().unwrap().iter().map(|name| json!([name["name"], name["host"], name["epoch"]])))
+    };
+    let (before, until) = (places(), Instant::now() + Duration::from_secs(60));
+    while Instant::now() < until {
+        hot.await_progress(&convention);
+    }
+    assert!(before.len() == 10_000 && places() == before, "actors have moved again");
+    hot.finish_without_loss(&convention, "hot actors");
+    quiet.finish_without_loss(&convention, "quiet actors");
 }

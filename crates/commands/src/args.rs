@@ -278,7 +278,7 @@ pub(crate) enum Command {
         #[arg(long)]
         discard_unsaved: bool,
     },
-    /// Spread durable and stateless actors evenly over the hosts.
+    /// Spread durable and stateless actors over the hosts, by their number and their load.
     ///
     /// Hosts do this by themselves, unless their agents run with `--rebalance off`.
     Rebalance {

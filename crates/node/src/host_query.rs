@@ -1,5 +1,6 @@
 //! The queries that agents send each other as JSON, in a [`HostOrder::Query`](odeon_protocol::peer::HostOrder::Query).
 
+use odeon_cluster::rebalance::WorkOffer;
 use odeon_protocol::{
     Direct,
     api::{HostResources, ListQuery, Problem, RecentQuery},
@@ -38,6 +39,10 @@ pub(crate) enum HostQuery {
     Stop(PlannedStop),
     /// Gives a member's place in a troupe of the asked host to its successor. Answered by whether the troupe had that member.
     ReplaceMember(MemberSwap),
+    /// The CPU time that the host's actors cause, in microseconds per second.
+    Work,
+    /// Answered by whether the host expects these hot actors from now on.
+    TakeWork(WorkOffer),
 }
 
 /// One host's part of the status.

@@ -38,6 +38,18 @@ pub struct Activity {
     pub table_errors: BTreeMap<String, String>,
     /// The log lines of an attached worker, whose output the agent cannot read. Each can begin with a level such as `<4>`.
     pub log: Vec<String>,
+    /// The CPU time that the actors have caused.
+    pub work: Work,
+}
+
+/// An estimate of CPU time, in microseconds. It covers the handlers, and the transport of messages from other processes.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Work {
+    /// The time for all actors.
+    pub micros: u64,
+    /// The busiest actors that could move to another host, each with its time.
+    pub actors: Vec<(Serial, u64)>,
 }
 
 /// The messages of one type that the actors of one type have begun to handle.

@@ -291,6 +291,8 @@ pub const MOVE_WAIT: Duration = Duration::from_secs(60);
 pub const MOVES_AT_ONCE: usize = 128;
 /// The maximum number of one worker's actors among which a round of rebalancing chooses.
 pub const MOVABLE_LISTED_MAX: usize = 8192;
+/// The most actors whose work a worker reports each second.
+pub const HOT_ACTORS_MAX: usize = 256;
 /// The maximum number of names of each kind in a drain report.
 pub const DRAIN_NAMES_SHOWN: usize = 20;
 /// How long a worker has to stop gracefully before it is killed.

@@ -1,4 +1,5 @@
 //! Spreads durable and stateless actors onto hosts that hold too few global names, for example after a join or a restart.
+//! [`LoadBalancer`] spreads the hot actors of a busy host by their work instead.
 //!
 //! There is no coordinator. Each host compares the numbers of names in the name directory, and gives away only its own actors.
 //!
@@ -9,10 +10,13 @@
 //! - **RB-3.** Deactivated actors go first, and then those with the fewest messages since the previous round.
 //! - **RB-4.** A host on which an actor failed to start gets no more for a while.
 
+mod load;
 mod shares;
 #[cfg(test)]
 mod tests;
+mod window;
 
+pub use load::{HotActor, LoadBalancer, LoadMoves, LoadPlan, LoadSurvey, WorkOffer};
 pub use shares::HostShare;
 
 use odeon_protocol::{NodeId, Serial, Time, erase::CollectTree};

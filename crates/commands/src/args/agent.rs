@@ -91,7 +91,7 @@ pub(crate) struct AgentArgs {
     /// How many of this host's scheduled backups to keep [default: 24].
     #[arg(long, value_name = "N", env = "ODEON_BACKUP_KEEP")]
     pub(crate) backup_keep: Option<usize>,
-    /// Whether this host moves actors to hosts that have too few: `on` or `off` [default: on].
+    /// Whether this host moves actors to hosts that have fewer actors or less work: `on` or `off` [default: on].
     #[arg(long, value_name = "on|off", env = "ODEON_REBALANCE")]
     pub(crate) rebalance: Option<String>,
     /// Archive a durable actor when it has been deactivated for this long [default: 1h].

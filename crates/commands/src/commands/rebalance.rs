@@ -6,13 +6,15 @@ use crate::{
     failure::{CommandFailure, CommandOutcome, ExitStatus},
     output,
 };
-use odeon_protocol::api::{RebalanceHost, request};
+use odeon_protocol::api::{PlannedMoves, RebalanceHost, request};
 use std::time::{Duration, Instant};
 use tokio::time::sleep;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// The command fails if the number of remaining moves does not fall for this long.
 const STALL_TIMEOUT: Duration = Duration::from_secs(30);
+/// `--json` has all names.
+const NAMES_SHOWN: usize = 3;
 
 fn planned(host: &RebalanceHost) -> usize {
     host.moves.iter().map(|to| to.count).sum()
@@ -86,8 +88,19 @@ fn describe_host(host: &RebalanceHost) -> String {
     }
     let mut parts =
         vec![format!("{name}: holds {}", many(host.names, "global name")), format!("{} movable", host.movable)];
+    parts.extend(host.work.map(|cores| format!("work {:.1} % of a core", cores * 100.0)));
     parts.extend(host.moves.iter().map(|to| format!("{} to move to {}", to.count, to.to)));
     parts.extend(host.paused.iter().map(|why| format!("paused because {why}")));
     parts.extend((!host.automatic).then(|| "automatic rebalancing is off".to_owned()));
-    parts.join(", ")
+    let reasons = host.moves.iter().filter(|moves| !moves.reason.is_empty()).map(describe_reason);
+    [parts.join(", ")].into_iter().chain(reasons).collect::<Vec<_>>().join("\n")
+}
+
+fn describe_reason(PlannedMoves { to, count, reason, actors }: &PlannedMoves) -> String {
+    let mut line = format!("  {count} to {to}, because {reason}");
+    if !actors.is_empty() {
+        let shown: Vec<_> = actors.iter().take(NAMES_SHOWN).map(|name| format!("{name:?}")).collect();
+        line += &format!(": {}{}", shown.join(", "), if actors.len() > NAMES_SHOWN { ", …" } else { "" });
+    }
+    line
 }

@@ -14,7 +14,7 @@ use crate::{
 };
 use odeon_protocol::{
     WorkerId,
-    activity::Activity,
+    activity::{Activity, Work},
     api::{Event, EventKind, HandlerFailure, TypeDetail},
     control::Refusal,
     state::UnsavedStates,
@@ -97,12 +97,10 @@ impl Inspector {
         failures
     }
 
-    /// Handles a worker's periodic report.
-    pub(super) fn take_activity(&self, processes: &ProcessTable, process: WorkerId, json: &str) {
-        let (Ok(mut report), Some(worker)) = (serde_json::from_str::<Activity>(json), processes.workers.get(&process))
-        else {
-            return;
-        };
+    /// Handles a worker's periodic report, and returns the work in it.
+    pub(super) fn take_activity(&self, processes: &ProcessTable, process: WorkerId, json: &str) -> Option<Work> {
+        let (mut report, worker) = (serde_json::from_str::<Activity>(json).ok()?, processes.workers.get(&process)?);
+        let work = std::mem::take(&mut report.work);
         for stuck in report.stuck.iter_mut().flatten() {
             (stuck.host, stuck.worker) = (self.host_name.clone(), processes.shown_id(process).to_string());
         }
@@ -121,6 +119,7 @@ impl Inspector {
         for stuck in newly_stuck {
             self.event_log.record(event(EventKind::HandlerStuck, stuck.actor, stuck.running.to_string()));
         }
+        (work.micros > 0).then_some(work)
     }
 
     /// Reports actors that have ended with changes that could not be saved.

@@ -404,7 +404,7 @@ impl Controller {
             ToAgent::Described { request, .. } | ToAgent::Compared { request, .. } => {
                 self.deployments.questions.answered(process, request, message)
             }
-            ToAgent::Activity(json) => self.inspector.take_activity(&self.processes, process, &json),
+            ToAgent::Activity(json) => self.on_activity(process, &json),
             ToAgent::QueryAnswer { request, .. } => self.inspector.questions.answered(process, request, message),
             ToAgent::Subscribe { request, topic } => self.topics.subscribe(process, request, topic),
             ToAgent::Unsubscribe(topic) => self.topics.unsubscribe(process, &topic),

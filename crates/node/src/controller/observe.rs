@@ -3,15 +3,22 @@
 use super::{Controller, admin::AdminReply, lists::actor_rows, reports::OwnHost};
 use crate::host_query::HostQuery;
 use odeon_protocol::{
-    Direct, Reason,
+    Direct, Reason, WorkerId,
     api::{ActorDetail, ListKind, ListQuery, TroupeRow, TypeRow},
     control::Refusal,
     limits::{ACTORS_LISTED_MAX, PAGE_ENTRIES_MAX},
 };
-use odeon_sys::clock::unix_millis;
+use odeon_sys::clock::{now, unix_millis};
 use serde_json::json;
 
 impl Controller {
+    /// Handles a worker's periodic report.
+    pub(super) fn on_activity(&mut self, process: WorkerId, json: &str) {
+        if let Some(work) = self.inspector.take_activity(&self.processes, process, json) {
+            self.rebalancing.load.add(process, work, now());
+        }
+    }
+
     /// Answers with a page of a list.
     pub(super) fn list(&mut self, list: ListKind, query: ListQuery, reply: AdminReply) {
         if let Err(why) = query.check(list) {
@@ -53,6 +60,8 @@ impl Controller {
             HostQuery::Schemas(types) => reply(Ok(json!(self.parts.schemas.records().of_types(&types)))),
             HostQuery::Stop(stop) => self.check_stop(stop, reply),
             HostQuery::ReplaceMember(swap) => reply(Ok(json!(self.swap_member(swap)))),
+            HostQuery::Work => reply(Ok(json!(self.rebalancing.load.reported_work(now())))),
+            HostQuery::TakeWork(offer) => reply(Ok(json!(self.rebalancing.load.accept(&offer, now())))),
             HostQuery::Problems => reply(Ok(json!(self.reporter.own_problems(&self.processes)))),
             HostQuery::WakeErrors => reply(Ok(json!(self.parts.workflows.wake_errors()))),
             HostQuery::Troupes => reply(Ok(json!(self.troupes.rows()))),

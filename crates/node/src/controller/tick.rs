@@ -28,6 +28,7 @@ impl Controller {
         self.reconcile_drain();
         self.archive_due();
         self.rebalance_if_due();
+        self.balance_load_if_due();
         self.reconcile_deployments();
         self.dead_letters.reconcile();
         self.remote_clients.disconnect_invalid(&self.parts.convention, &self.parts.router);

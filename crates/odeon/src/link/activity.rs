@@ -54,7 +54,8 @@ impl Link {
 
     fn send_figures(&self) {
         let Some(system) = self.system() else { return };
-        let activity = system.activity.report(system.scheduler.take_counts());
+        let is_movable = |serial| system.registry.get(serial).is_some_and(|cell| cell.head().is_movable());
+        let activity = system.activity.report(system.scheduler.take_counts(), is_movable);
         if activity != Activity::default() && self.external.get().is_none() {
             self.observed.lock().has_run = true;
             self.say(&ToAgent::Activity(json!(activity).to_string()));

@@ -89,6 +89,8 @@ pub struct RebalanceHost {
     pub names: usize,
     /// The number of its actors that could move.
     pub movable: usize,
+    /// The estimated CPU time that its actors have recently caused, in cores. An older agent does not report it.
+    pub work: Option<f64>,
     /// The moves that it plans.
     pub moves: Vec<PlannedMoves>,
     /// The moves that are in flight.
@@ -110,6 +112,10 @@ pub struct PlannedMoves {
     pub to: String,
     /// Their number.
     pub count: usize,
+    /// Why the actors leave their host. An older agent gives no reason.
+    pub reason: String,
+    /// The names of the actors, if they move because of their work.
+    pub actors: Vec<String>,
 }
 
 /// A part of a backup that is sent to the caller.

@@ -6,6 +6,7 @@
 //! | `inspect` | describes one actor, or lists actors, on request |
 //! | `span` | traces an ask |
 //! | `stuck` | finds the handlers that do not finish |
+//! | `work` | estimates the CPU time of each actor |
 
 mod counters;
 pub(crate) mod inspect;
@@ -13,8 +14,10 @@ pub(crate) mod span;
 pub(crate) mod stuck;
 #[cfg(test)]
 mod tests;
+mod work;
 
 pub(crate) use counters::{HandlerCounters, HandlerKey};
+pub(crate) use work::WorkSample;
 
 use super::{cell::Head, clock, envelope::MessageTable};
 use odeon_protocol::{
@@ -31,6 +34,7 @@ use std::{
     sync::atomic::{AtomicUsize, Ordering},
     time::{Duration, SystemTime},
 };
+use work::WorkLog;
 
 /// The actors whose samples are kept between two reports.
 const SAMPLED_ACTORS_MAX: usize = 2048;
@@ -76,6 +80,7 @@ struct Period {
     large: BTreeSet<String>,
     refused: BTreeMap<String, u64>,
     table_errors: BTreeMap<String, String>,
+    work: WorkLog,
 }
 
 fn unix_time() -> Duration {
@@ -101,6 +106,11 @@ impl ActivityLog {
 
     pub(crate) fn take_unfinished(&self, serial: Serial) -> Option<Sample> {
         self.unfinished.lock().remove(&serial)
+    }
+
+    /// Records the CPU time of a sample.
+    pub(crate) fn worked(&self, head: &Head, sample: WorkSample) {
+        self.period.lock().work.add(head.identity.is_some().then_some(head.serial), sample);
     }
 
     /// Records that the handler of a sample has finished.
@@ -191,8 +201,8 @@ impl ActivityLog {
     }
 
     /// Ends the period, and returns its report. `counts` are those of the runner threads.
-    pub(crate) fn report(&self, counts: Vec<(HandlerName, u64)>) -> Activity {
-        let Period { mut handlers, actors, failures, spans, delayed, large, refused, table_errors } =
+    pub(crate) fn report(&self, counts: Vec<(HandlerName, u64)>, is_movable: impl Fn(Serial) -> bool) -> Activity {
+        let Period { mut handlers, actors, failures, spans, delayed, large, refused, table_errors, work } =
             mem::take(&mut *self.period.lock());
         counts.into_iter().for_each(|(name, count)| handlers.entry(name).or_default().0.count += count);
         let named = |((type_name, message), (figures, _)): (HandlerName, (HandlerActivity, u64))| HandlerActivity {
@@ -218,6 +228,7 @@ impl ActivityLog {
             large,
             refused,
             table_errors,
+            work: work.report(is_movable),
         }
     }
 }

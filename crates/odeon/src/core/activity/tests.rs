@@ -111,7 +111,7 @@ async fn every_message_and_error_is_counted_once_while_reports_are_taken() {
         }
         assert_eq!(clerk.ask(Work(round % 2 == 0)).await.is_err(), round % 2 == 0);
         slow.ask(Work(false)).await.unwrap();
-        let report = system.inner.activity.report(system.inner.scheduler.take_counts());
+        let report = system.inner.activity.report(system.inner.scheduler.take_counts(), |_| true);
         report.handlers.iter().for_each(|figures| totals.entry(figures.type_name.clone()).or_default().merge(figures));
     }
     let (clerk, slow) = (&totals["test.clerk"], &totals["test.slow"]);
@@ -175,7 +175,7 @@ async fn a_probe_waits_for_a_runner_that_is_late() {
 #[tokio::test]
 async fn a_failing_delivery_is_reported_during_its_backoff() {
     let system = TestSystem::new();
-    let delayed = || Vec::from_iter(system.inner.activity.report(Vec::new()).delayed);
+    let delayed = || Vec::from_iter(system.inner.activity.report(Vec::new(), |_| true).delayed);
     system.named::<Relay>("sender").ask(Work(false)).await.unwrap();
     // The attempts around this time are at about 10 s and 20 s.
     let early = Duration::from_secs(11);

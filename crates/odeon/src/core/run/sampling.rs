@@ -2,9 +2,9 @@
 
 use super::{NextStep, RunningCell};
 use crate::core::{
-    activity::Sample,
+    activity::{Sample, WorkSample},
     clock,
-    envelope::{Envelope, MessageTable},
+    envelope::{Envelope, MessageOrigin, MessageTable},
     scratch::PollStep,
 };
 use std::sync::atomic::Ordering;
@@ -23,8 +23,12 @@ impl RunningCell<'_> {
         if let (Some(sample), None) = (sample, self.seat) {
             log.keep_unfinished(head.serial, sample);
         }
+        let is_remote = matches!(self.current().origin, MessageOrigin::Remote(_));
         // SAFETY: guaranteed by the caller.
         let step = unsafe { self.start_handler(place) };
+        if let Some(Sample { began, weight, .. }) = sample {
+            log.worked(head, WorkSample { nanos: clock::fine().saturating_sub(began), is_remote, weight });
+        }
         match (sample, &step) {
             (None, _) => {}
             (Some(sample), PollStep::Parked) => {

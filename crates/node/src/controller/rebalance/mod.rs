@@ -1,5 +1,7 @@
 //! Gathers what [`odeon_cluster::rebalance`] needs to know, carries out its moves, and reports them for `odeon rebalance`.
 
+mod load;
+
 use super::{
     ActorRecord, Controller, StopCause,
     admin::AdminReply,
@@ -12,7 +14,7 @@ use odeon_cluster::{
     HostView, Liveness,
     evacuation::{Evacuation, MoveKind, MovePlan, Moves},
     placement::PlacementQuery,
-    rebalance::{Candidate, HostShare, Rebalancer, Survey, has_surplus},
+    rebalance::{Candidate, HostShare, LoadBalancer, LoadPlan, Rebalancer, Survey, has_surplus},
     tiers::Deactivated,
 };
 use odeon_convention::ConventionHandle;
@@ -30,11 +32,13 @@ use tracing::info;
 
 /// The actors of a worker that does not list them within this time stay where they are.
 const SURVEY_TIMEOUT: Duration = Duration::from_millis(900);
+const TOO_MANY_NAMES: &str = "it has more than its share of the global names";
 
 /// This host's rebalancing.
 #[derive(Default)]
 pub(super) struct Rebalancing {
     pub(super) decisions: Rebalancer,
+    pub(super) load: LoadBalancer,
     pub(super) questions: WorkerQuestions,
 }
 
@@ -77,29 +81,47 @@ fn is_uneven(convention: &ConventionHandle, hosts: &[HostView], processes: &Proc
     types.any(|info| has_surplus(convention.me(), &eligible(convention, hosts, &info.name, &info.policy.requires)))
 }
 
-/// Combines the workers' lists with the deactivated actors, and leaves out those that are pinned or already leaving. `hosts_for` returns
-/// the hosts that are eligible for an actor.
+/// Returns the record of an actor that is neither pinned nor already leaving.
+fn free_record<'a>(serial: Serial, records: &'a Records, moves: &Moves) -> Option<&'a ActorRecord> {
+    records.get(&serial).filter(|record| record.on.is_none() && record.stops == StopCause::No && !moves.has(serial))
+}
+
+/// Returns the hosts that are eligible for an actor.
+type HostsFor<'a> = &'a dyn Fn(&ActorRecord) -> Vec<HostShare>;
+
+/// The eligible hosts for each pair of type and requirement.
+#[derive(Default)]
+struct ActorKinds<'a> {
+    indexes: BTreeMap<(&'a str, &'a str), usize>,
+    hosts: Vec<Vec<HostShare>>,
+}
+
+impl<'a> ActorKinds<'a> {
+    fn index_of(&mut self, record: &'a ActorRecord, hosts_for: HostsFor<'_>) -> usize {
+        *self.indexes.entry((&record.type_name, &record.policy.requires)).or_insert_with(|| {
+            self.hosts.push(hosts_for(record));
+            self.hosts.len() - 1
+        })
+    }
+}
+
+/// Combines the workers' lists with the deactivated actors, and leaves out those that are pinned or already leaving.
 fn survey_of(
     listed: Vec<(Serial, u64)>,
     records: &Records,
     deactivated: &Deactivated,
     moves: &Moves,
-    hosts_for: &dyn Fn(&ActorRecord) -> Vec<HostShare>,
+    hosts_for: HostsFor<'_>,
 ) -> Survey {
-    let (mut survey, mut kinds) = (Survey::default(), BTreeMap::new());
+    let (mut candidates, mut kinds) = (Vec::new(), ActorKinds::default());
     let idle = deactivated.oldest_first().take(MOVABLE_LISTED_MAX).map(|serial| (serial, None));
     let active = listed.into_iter().filter(|(serial, _)| !deactivated.contains(*serial));
     for (serial, handled) in idle.chain(active.map(|(serial, handled)| (serial, Some(handled)))) {
-        let is_free =
-            |record: &&ActorRecord| record.on.is_none() && record.stops == StopCause::No && !moves.has(serial);
-        let Some(record) = records.get(&serial).filter(is_free) else { continue };
-        let kind = *kinds.entry((&record.type_name, &record.policy.requires)).or_insert_with(|| {
-            survey.kinds.push(hosts_for(record));
-            survey.kinds.len() - 1
-        });
-        survey.candidates.push(Candidate { serial, kind, handled });
+        if let Some(record) = free_record(serial, records, moves) {
+            candidates.push(Candidate { serial, kind: kinds.index_of(record, hosts_for), handled });
+        }
     }
-    survey
+    Survey { kinds: kinds.hosts, candidates }
 }
 
 impl Controller {
@@ -109,28 +131,42 @@ impl Controller {
         if !is_wanted || self.evacuation.moves.awaited() > 0 {
             return;
         }
-        let has_surplus = pause_reason(&self.parts.convention, &self.evacuation, &self.watched).is_none()
-            && is_uneven(&self.parts.convention, &self.hosts(), &self.processes);
+        let has_surplus =
+            self.rebalancing_pause().is_none() && is_uneven(&self.parts.convention, &self.hosts(), &self.processes);
         if !self.rebalancing.decisions.is_round_due(has_surplus, now()) {
             return;
         }
-        self.take_survey(|controller, survey| {
-            if pause_reason(&controller.parts.convention, &controller.evacuation, &controller.watched).is_some()
-                || controller.evacuation.moves.awaited() > 0
-            {
+        self.take_survey(|controller, mut survey| {
+            if controller.rebalancing_pause().is_some() || controller.evacuation.moves.awaited() > 0 {
                 return;
             }
+            controller.leave_out_hot_actors(&mut survey);
             let moves = controller.rebalancing.decisions.round(controller.here.node, &survey, now());
-            controller.parts.metrics.actors_rebalanced.add(moves.len() as u64);
-            for (to, serials) in by_host(moves) {
-                info!(
-                    count = serials.len(),
-                    to = controller.parts.convention.host_name(to),
-                    "rebalancing: moving actors to a host that has too few"
-                );
-                controller.plan_moves(serials, MovePlan { to: Some(to), within: MOVE_WAIT, kind: MoveKind::Optional });
-            }
+            by_host(moves).into_iter().for_each(|(to, serials)| controller.rebalance_to(to, serials, TOO_MANY_NAMES));
         });
+    }
+
+    fn rebalancing_pause(&self) -> Option<&'static str> {
+        pause_reason(&self.parts.convention, &self.evacuation, &self.watched)
+    }
+
+    fn rebalance_to(&mut self, to: NodeId, serials: Vec<Serial>, reason: &str) {
+        let (count, host) = (serials.len(), self.parts.convention.host_name(to));
+        self.parts.metrics.actors_rebalanced.add(count as u64);
+        info!(count, to = host, "rebalancing: moving actors off this host, because {reason}");
+        self.plan_moves(serials, MovePlan { to: Some(to), within: MOVE_WAIT, kind: MoveKind::Optional });
+    }
+
+    /// Hot actors move only because of their work. Otherwise the two kinds of rebalancing could undo each other's moves.
+    fn leave_out_hot_actors(&self, survey: &mut Survey) {
+        let (load, hot) = (&self.rebalancing.load, self.rebalancing.load.hot_actors(now()));
+        let is_placed = |serial: Serial| {
+            self.records
+                .get(&serial)
+                .and_then(|record| record.name.as_deref())
+                .is_some_and(|name| load.has_placed(name))
+        };
+        survey.candidates.retain(|actor| !hot.contains_key(&actor.serial) && !is_placed(actor.serial));
     }
 
     fn take_survey(&self, then: impl FnOnce(&mut Self, Survey) + Send + 'static) {
@@ -163,27 +199,40 @@ impl Controller {
     /// Replies with the moves that this host would still make.
     pub(super) fn report_rebalancing(&self, begins: bool, reply: AdminReply) {
         self.take_survey(move |controller, survey| {
-            let me = controller.here.node;
-            let moves = by_host(controller.rebalancing.decisions.plan(me, &survey, now()));
-            if moves.is_empty() {
-                controller.rebalancing.decisions.end_request();
-            } else if begins {
-                controller.rebalancing.decisions.request(now());
-            }
-            let moves = moves.iter().map(|(to, serials)| PlannedMoves {
-                to: controller.parts.convention.host_name(*to),
-                count: serials.len(),
+            controller.plan_by_load(move |controller, by_load| {
+                reply(Ok(json!(controller.take_request(begins, survey, by_load))));
             });
-            reply(Ok(json!(RebalanceHost {
-                movable: survey.candidates.len(),
-                moves: moves.collect(),
-                moving: controller.evacuation.moves.awaited(),
-                automatic: controller.parts.config.rebalances,
-                paused: pause_reason(&controller.parts.convention, &controller.evacuation, &controller.watched)
-                    .map(str::to_owned),
-                ..RebalanceHost::default()
-            })));
         });
+    }
+
+    fn take_request(&mut self, begins: bool, mut survey: Survey, by_load: LoadPlan) -> RebalanceHost {
+        let (convention, movable) = (self.parts.convention.clone(), survey.candidates.len());
+        self.leave_out_hot_actors(&mut survey);
+        let by_names = by_host(self.rebalancing.decisions.plan(self.here.node, &survey, now()));
+        if by_names.is_empty() {
+            self.rebalancing.decisions.end_request();
+        } else if begins {
+            self.rebalancing.decisions.request(now());
+        }
+        let by_names = by_names.iter().map(|(to, serials)| PlannedMoves {
+            to: convention.host_name(*to),
+            count: serials.len(),
+            reason: TOO_MANY_NAMES.to_owned(),
+            actors: Vec::new(),
+        });
+        let moves = by_names.chain(by_load.iter().map(|(to, moves)| load::describe(&convention, *to, moves))).collect();
+        if begins {
+            self.offer_work(by_load);
+        }
+        RebalanceHost {
+            movable,
+            work: Some((self.rebalancing.load.work(now()) / 1000) as f64 / 1000.0),
+            moves,
+            moving: self.evacuation.moves.awaited(),
+            automatic: self.parts.config.rebalances,
+            paused: self.rebalancing_pause().map(str::to_owned),
+            ..RebalanceHost::default()
+        }
     }
 }
 

@@ -1,0 +1,90 @@
+//! Gathers what the [`LoadBalancer`](odeon_cluster::rebalance::LoadBalancer) needs to know, and offers and begins its moves.
+
+use super::{ActorKinds, Controller, eligible, free_record};
+use crate::host_query::HostQuery;
+use futures_util::future::join_all;
+use odeon_cluster::rebalance::{HotActor, LoadMoves, LoadPlan, LoadSurvey};
+use odeon_convention::ConventionHandle;
+use odeon_protocol::{NodeId, api::PlannedMoves, erase::CollectTree, level::QUERIES_LEVEL, peer::HostOrder};
+use odeon_sys::clock::now;
+use serde::de::DeserializeOwned;
+use serde_json::json;
+use std::{collections::BTreeMap, time::Duration};
+use tokio::time::timeout;
+
+/// A host that takes longer to answer gets no actors in this round.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Returns `None` if the host does not answer, or is too old to know the query.
+async fn ask<T: DeserializeOwned>(convention: ConventionHandle, host: NodeId, query: HostQuery) -> Option<T> {
+    convention
+        .directory(|directory| directory.member(host).filter(|member| member.level >= QUERIES_LEVEL).map(drop))?;
+    let order = HostOrder::Query(json!(query).to_string());
+    serde_json::from_value(timeout(ANSWER_TIMEOUT, convention.order(host, order)).await.ok()?.ok()?).ok()
+}
+
+pub(super) fn describe(convention: &ConventionHandle, to: NodeId, moves: &LoadMoves) -> PlannedMoves {
+    PlannedMoves {
+        to: convention.host_name(to),
+        count: moves.serials.len(),
+        reason: format!("it has {:.1} times its share of the work", moves.excess),
+        actors: moves.offer.names.iter().map(ToString::to_string).collect(),
+    }
+}
+
+impl Controller {
+    /// Begins a round if this host is busy.
+    pub(in crate::controller) fn balance_load_if_due(&mut self) {
+        let name_of = |serial| self.records.get(&serial)?.name.clone();
+        if self.rebalancing.load.is_round_due(now(), &name_of) && self.parts.config.rebalances {
+            self.plan_by_load(|controller, plan| {
+                if controller.rebalancing.load.confirms(&plan) {
+                    controller.offer_work(plan);
+                }
+            });
+        }
+    }
+
+    /// Asks other hosts for their work, and calls `then` with the plan.
+    pub(super) fn plan_by_load(&self, then: impl FnOnce(&mut Self, LoadPlan) + Send + 'static) {
+        let Self { parts, records, evacuation, rebalancing, .. } = self;
+        let (hosts, mut kinds) = (self.hosts(), ActorKinds::default());
+        let hot_actor = |(serial, work)| {
+            let record = free_record(serial, records, &evacuation.moves)?;
+            let kind = kinds.index_of(record, &|record| {
+                eligible(&parts.convention, &hosts, &record.type_name, &record.policy.requires)
+            });
+            Some(HotActor { serial, name: record.name.clone()?, kind, work })
+        };
+        let actors = rebalancing.load.hot_actors(now()).into_iter().filter_map(hot_actor).collect();
+        let (me, survey) = (self.here.node, LoadSurvey { kinds: kinds.hosts, actors });
+        let work_of = |host| {
+            let work = ask::<u64>(parts.convention.clone(), host, HostQuery::Work);
+            async move { Some((host, work.await?)) }
+        };
+        let answers = join_all(rebalancing.load.hosts_to_ask(me, &survey).into_iter().map(work_of));
+        self.begin(answers, move |controller, answers| {
+            let reported: BTreeMap<_, _> = answers.into_iter().flatten().collect_tree();
+            let plan = controller.rebalancing.load.plan(me, &survey, &reported, now());
+            then(controller, plan);
+        });
+    }
+
+    /// Begins the moves that their targets accept.
+    pub(super) fn offer_work(&mut self, plan: LoadPlan) {
+        if plan.is_empty() || self.rebalancing_pause().is_some() {
+            return;
+        }
+        self.rebalancing.load.begin(now());
+        for (to, moves) in plan {
+            let answer = ask(self.parts.convention.clone(), to, HostQuery::TakeWork(moves.offer.clone()));
+            self.begin(answer, move |controller, is_accepted| {
+                if is_accepted == Some(true) && controller.rebalancing_pause().is_none() {
+                    controller.rebalancing.load.accepted(&moves.offer, now());
+                    let reason = describe(&controller.parts.convention, to, &moves).reason;
+                    controller.rebalance_to(to, moves.serials, &reason);
+                }
+            });
+        }
+    }
+}
