@@ -30,6 +30,7 @@ mod postgres;
 mod progress;
 mod rebalancing;
 mod recovery;
+mod scale;
 mod seeds;
 mod states;
 mod store;

@@ -6,7 +6,7 @@ use crate::{
     error::{BootEnd, CallError, ProposeError},
     health::{
         missing::MissingLink,
-        status::{HostState, HostStatus, Status},
+        status::{ClusterStamp, HostStatus, Status},
     },
     log::{
         backup::NoBackup,
@@ -23,7 +23,7 @@ use crate::{
 use bytes::{Bytes, BytesMut};
 use odeon_cluster::{
     Liveness, capability,
-    directory::{Answer, Command, Denied, Directory, Member, NameRecord, RequestId, Role, Token, TokenId},
+    directory::{Answer, Command, Denied, Directory, Member, NameRecord, RequestId, Role, Standing, Token, TokenId},
     host::{HostView, Load},
     voters::WELL,
 };
@@ -94,12 +94,14 @@ impl ConventionHandle {
 
     /// Finds a host by the name or id that an operator gave.
     pub fn host_named(&self, host: &str) -> Result<NodeId, Refusal> {
-        let mut members = self.members();
-        members.retain(|member| member.name == host || member.node.to_string() == host);
-        // Prefer a current member, because a host may reuse the name of one that has left.
-        let found = members.iter().find(|member| member.state != HostState::Left).or(members.first());
+        let id = host.parse().ok().filter(|id: &NodeId| id.to_string() == host);
+        let found = self.directory(|directory| {
+            let named = directory.members().filter(|of| of.role.is_host() && (of.name == host || Some(of.node) == id));
+            // Prefer a current member, because a host may reuse the name of one that has left.
+            named.min_by_key(|member| member.standing != Standing::In).map(|member| member.node)
+        });
         let text = format!("there is no host {host}. Run `odeon hosts` to list the hosts");
-        Ok(found.ok_or(Refusal { reason: Reason::NoSuchActor, text })?.node)
+        found.ok_or(Refusal { reason: Reason::NoSuchActor, text })
     }
 
     /// Returns a host's liveness according to gossip.
@@ -272,6 +274,13 @@ impl ConventionHandle {
     #[must_use]
     pub fn members(&self) -> Vec<HostStatus> {
         crate::health::status::members(&self.shared)
+    }
+
+    /// Returns a value that changes with the name directory, the leadership and the hosts, apart from their load. It costs much less than
+    /// the lists of the hosts.
+    #[must_use]
+    pub fn stamp(&self) -> ClusterStamp {
+        crate::health::status::stamp(&self.shared)
     }
 
     /// Returns the pairs of hosts in which one cannot reach the other, although other hosts reach both.

@@ -65,7 +65,7 @@ pub use files::{SecretFileError, secret_in, text_of};
 pub use handle::ConventionHandle;
 pub use health::{
     missing::MissingLink,
-    status::{HostRole, HostState, HostStatus, Status},
+    status::{ClusterStamp, HostRole, HostState, HostStatus, Status},
 };
 pub use log::{
     backup::{Backup, NoBackup},

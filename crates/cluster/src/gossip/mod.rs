@@ -10,6 +10,7 @@
 //! the timers fire late, the pending verdicts are therefore postponed by the same amount.
 
 mod misses;
+mod redirect;
 
 use crate::{anti_entropy::Hint, host::Liveness};
 use foca::{

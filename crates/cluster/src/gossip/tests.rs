@@ -10,6 +10,8 @@ struct World {
     held_up: BTreeSet<NodeId>,
     flying: BTreeMap<(Time, u64), (NodeId, Vec<u8>)>,
     sent: u64,
+    /// Each agent is connected only to those whose numbers differ from its own by at most this much, in a ring.
+    reach: u64,
 }
 
 impl World {
@@ -22,6 +24,7 @@ impl World {
             held_up: BTreeSet::new(),
             flying: BTreeMap::new(),
             sent: 0,
+            reach: count,
         };
         world.introduce((1..=count).map(|number| (NodeId(number), Boot(1))).collect());
         world
@@ -61,9 +64,16 @@ impl World {
     }
 
     fn post(&mut self) {
+        let count = self.agents.len() as u64;
         for (from, agent) in &mut self.agents {
-            for (to, data) in agent.take_datagrams() {
+            for (mut to, mut data) in agent.take_datagrams() {
                 assert!(data.len() <= SWIM_BYTES_MAX);
+                let distance = from.0.abs_diff(to.0);
+                if distance.min(count.saturating_sub(distance)) > self.reach && agent.states()[&to] == Liveness::Up {
+                    to = NodeId((from.0 + self.sent % self.reach) % count + 1);
+                    let Some(redirected) = agent.redirect(&data, Some(to), self.now) else { continue };
+                    data = redirected;
+                }
                 if !self.cut_off.contains(from) && !self.cut_off.contains(&to) {
                     self.sent += 1;
                     self.flying.insert((self.now + Duration::from_millis(5), self.sent), (to, data));
@@ -367,4 +377,18 @@ fn hosts_that_have_left_are_forgotten() {
     world.introduce([1, 2].map(|node| (NodeId(node), Boot(1))).into());
     let known = |of: u64| world.agents[&NodeId(of)].foca.iter_membership_state().count();
     assert_eq!([known(1), known(2)], [1, 1], "neither one that was up nor one that was down");
+}
+
+#[test]
+fn hosts_with_few_connections_suspect_only_a_silent_host_and_all_learn_of_it() {
+    let mut world = World { reach: 3, ..World::new(20) };
+    world.run(seconds(40));
+    assert!(world.agents.values().all(|agent| agent.suspicions() == 0 && agent.dropped() == 0));
+    world.cut_off.insert(NodeId(3));
+    world.run(seconds(30));
+    for by in (1..=20).filter(|by| *by != 3) {
+        let not_up =
+            Vec::from_iter((1..=20).map(|node| (node, world.seen(by, node))).filter(|(_, seen)| *seen != Liveness::Up));
+        assert_eq!(not_up, [(3, Liveness::Down)], "seen by {by}");
+    }
 }

@@ -1,31 +1,39 @@
 //! Drives the failure detector: runs its timers and sends its datagrams over the control connections.
+//!
+//! Gossip picks hosts at random, so in a large cluster it would begin a handshake with nearly every datagram. The handshakes could make
+//! probes fail, and each failed probe causes a dozen more datagrams. So it dials such hosts slowly, and uses the connected ones meanwhile.
 
 use crate::{health::facts, shared::ConventionCore};
 use bytes::Bytes;
-use odeon_cluster::gossip::Datagram;
-use odeon_protocol::{Boot, NodeId};
-use odeon_sys::clock::now;
+use odeon_cluster::{Liveness, gossip::Datagram};
+use odeon_protocol::{Boot, NodeId, Time};
+use odeon_sys::clock::{now, random};
 use std::{mem, sync::Arc, time::Duration};
 use tokio::time::sleep;
 
 /// The polling interval when no timer is due sooner.
 const IDLE_INTERVAL: Duration = Duration::from_millis(500);
 
+/// The interval between the dials to hosts that seem alive and are rarely called.
+const DIAL_INTERVAL: Duration = Duration::from_secs(4);
+
 /// Runs the failure detector until the agent stops.
 pub(crate) async fn run(shared: Arc<ConventionCore>) {
-    let (mut changes, mut was_stalling) = (shared.copies.changes(), false);
+    let (mut changes, mut was_stalling, mut members_of) = (shared.copies.changes(), false, None);
+    let mut next_dial = Time::ZERO;
     loop {
         let pause = shared.seen.gossip.lock().due().map_or(IDLE_INTERVAL, |due| due.since(now()).min(IDLE_INTERVAL));
         tokio::select! {
             () = sleep(pause) => {}
             () = shared.seen.came.notified() => {}
-            _ = changes.changed() => {}
+            _ = changes.changed() => members_of = None,
         }
-        let members: Vec<(NodeId, Boot)> =
-            shared.copies.read(|directory| directory.hosts().map(|host| (host.node, host.boot)).collect());
+        let version = shared.copies.version();
+        let members: Option<Vec<(NodeId, Boot)>> = (members_of.replace(version) != Some(version))
+            .then(|| shared.copies.read(|directory| directory.hosts().map(|host| (host.node, host.boot)).collect()));
         let (datagrams, is_stalling) = {
             let mut gossip = shared.seen.gossip.lock();
-            gossip.set_members(members, now());
+            members.into_iter().for_each(|members| gossip.set_members(members, now()));
             gossip.tick(now());
             (gossip.take_datagrams(), gossip.is_stalling(now()))
         };
@@ -33,7 +41,7 @@ pub(crate) async fn run(shared: Arc<ConventionCore>) {
             shared.peers.facts().set(|mine| mine.set_stalling(is_stalling));
         }
         for (node, body) in datagrams {
-            send(&shared, node, body);
+            send(&shared, node, body, &mut next_dial);
         }
     }
 }
@@ -47,18 +55,36 @@ pub(crate) fn leave(shared: &ConventionCore) {
     };
     for (node, body) in datagrams {
         if let Some(control) = shared.peers.connected_to(node) {
-            drop(control.datagram(Datagram::Swim(body).encode().into()));
+            drop(control.datagram(datagram(body)));
         }
     }
 }
 
-fn send(shared: &ConventionCore, node: NodeId, body: Vec<u8>) {
-    let body = Bytes::from(Datagram::Swim(body).encode());
-    match shared.peers.connected_to(node) {
+fn datagram(body: Vec<u8>) -> Bytes {
+    Datagram::Swim(body).encode().into()
+}
+
+fn send(shared: &ConventionCore, node: NodeId, body: Vec<u8>, next_dial: &mut Time) {
+    let peers = &shared.peers;
+    if let Some(control) = peers.connected_to(node) {
         // Gossip tolerates lost datagrams.
-        Some(control) => drop(control.datagram(body)),
-        // It tolerates only a few, though. In a large cluster most peers are not connected yet, so send after connecting.
-        None => shared.peers.want_to_tell(node, body),
+        return drop(control.datagram(datagram(body)));
+    }
+    // It tolerates only a few, though, so send after connecting.
+    if !shared.is_rarely_called(node) {
+        return peers.want_to_tell(node, datagram(body));
+    }
+    if shared.seen.liveness(node) != Liveness::Up || peers.failing(node).is_some() {
+        peers.try_to_tell(node, datagram(body));
+    } else if now() >= *next_dial && peers.try_to_tell(node, datagram(body.clone())) {
+        *next_dial = now() + DIAL_INTERVAL;
+    } else {
+        let connected = peers.connected();
+        let other = connected.get(random() as usize % connected.len().max(1));
+        let redirected = shared.seen.gossip.lock().redirect(&body, other.map(|(node, _)| *node), now());
+        if let Some(((_, control), body)) = other.zip(redirected) {
+            _ = control.datagram(datagram(body));
+        }
     }
 }
 

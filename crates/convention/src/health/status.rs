@@ -113,6 +113,28 @@ pub struct Status {
     pub failover: bool,
 }
 
+/// See [`ConventionHandle::stamp`](crate::ConventionHandle::stamp).
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ClusterStamp {
+    directory_version: u64,
+    fact_changes: u64,
+    liveness: BTreeMap<NodeId, Liveness>,
+    missing_links: Vec<(NodeId, NodeId)>,
+    leader: Option<NodeId>,
+    voters: BTreeSet<NodeId>,
+    is_ready: bool,
+}
+
+pub(crate) fn stamp(shared: &ConventionCore) -> ClusterStamp {
+    // Each lock is released before the next one is taken.
+    let fact_changes = shared.peers.facts().sheets.lock().changes();
+    let missing_links = shared.missing.0.lock().keys().copied().collect();
+    let is_ready = *shared.ready.borrow();
+    let (directory_version, liveness) = (shared.copies.version(), shared.seen.all_liveness());
+    let (leader, voters) = (leader(shared), shared.leadership.voters());
+    ClusterStamp { directory_version, fact_changes, liveness, missing_links, leader, voters, is_ready }
+}
+
 pub(crate) fn hosts(shared: &ConventionCore) -> Vec<HostView> {
     shared.copies.read(|directory| directory.hosts().map(|member| view(shared, member)).collect())
 }

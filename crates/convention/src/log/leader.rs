@@ -44,6 +44,9 @@ use tokio::{
 const TICK: Duration = Duration::from_millis(50);
 /// If a quorum has not confirmed the leader for this long, it asks for a confirmation before anything else.
 const CONFIRMATION_AGE_MAX: Duration = Duration::from_millis(500);
+/// The pause between two rounds that confirm renewals. Without it, the voters would run a round for every renewal of every host.
+const ROUND_PAUSE_PER_HOST: Duration = Duration::from_millis(1);
+const ROUND_PAUSE_MAX: Duration = Duration::from_millis(100);
 /// How long unplaced names are collected before they are placed.
 const BATCH_DELAY: Duration = Duration::from_millis(10);
 /// The interval for checking unplaced names. It grows while no host meets their requirements.
@@ -96,6 +99,8 @@ async fn rounds(shared: &ConventionCore) {
         while shared.leading.begin_round() {
             let confirmed = planted::is(Fault::RenewWithoutQuorum) || shared.leadership.confirm().await.is_ok();
             shared.leading.end_round(confirmed);
+            let hosts = shared.copies.read(|directory| directory.hosts().count() as u32);
+            sleep((ROUND_PAUSE_PER_HOST * hosts).min(ROUND_PAUSE_MAX)).await;
         }
     }
 }

@@ -7,7 +7,7 @@ use crate::{
     wire::{ConventionReply, Request},
 };
 use odeon_protocol::NodeId;
-use odeon_sys::task::boxed;
+use odeon_sys::{clock::random, task::boxed};
 use odeon_transport::quic::{ConnectionPurpose, DialError};
 use std::{sync::Arc, time::Duration};
 use tokio::{
@@ -25,6 +25,9 @@ const SEARCH_TIMEOUT: Duration = Duration::from_millis(800);
 /// The initial and the maximum interval for probing the join addresses while a voter is not connected.
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
 const PROBE_INTERVAL_MAX: Duration = Duration::from_secs(60);
+/// The number of hosts that one search asks. The first of them are the voters, if those are known.
+const ASKED_MAX: usize = 10;
+const ALWAYS_ASKED: usize = 5;
 /// The maximum number of causes in one log message.
 const REASONS_MAX: usize = 3;
 
@@ -90,10 +93,18 @@ impl MissedVoters {
     }
 }
 
-/// Asks all sources for the leader. Returns whether any of them knew one.
+/// Keeps the most promising sources, and a random choice of the others. A new agent knows all hosts, and would otherwise dial them all.
+fn some_of(mut sources: Vec<NodeId>) -> Vec<NodeId> {
+    while sources.len() > ASKED_MAX {
+        sources.swap_remove(ALWAYS_ASKED + random() as usize % (sources.len() - ALWAYS_ASKED));
+    }
+    sources
+}
+
+/// Asks the sources for the leader. Returns whether any of them knew one.
 async fn ask_all(shared: &Arc<ConventionCore>) -> bool {
     let mut asked = JoinSet::new();
-    for node in shared.sources() {
+    for node in some_of(shared.sources()) {
         let shared = shared.clone();
         asked.spawn(boxed(async move { shared.peers.ask(node, Request::WhoLeads, SEARCH_TIMEOUT).await }));
     }
@@ -126,5 +137,22 @@ async fn probe_join_address(shared: &Arc<ConventionCore>, join_address: &str) {
             Err(DialError::OtherRecovery { has, wants, .. }) if has.number > wants => recovered::meet(shared, has),
             Err(_) => {}
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use std::collections::BTreeSet;
+
+    #[test]
+    fn every_search_asks_the_voters_and_repeated_searches_ask_all_hosts() {
+        let (all, mut asked) = (Vec::from_iter((0..30).map(NodeId)), BTreeSet::new());
+        for _ in 0..500 {
+            let some = some_of(all.clone());
+            assert!(some.len() == ASKED_MAX && some[..ALWAYS_ASKED] == all[..ALWAYS_ASKED]);
+            asked.extend(some);
+        }
+        assert_eq!(asked.len(), all.len());
     }
 }

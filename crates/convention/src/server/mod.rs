@@ -150,6 +150,10 @@ impl Home for Server {
         self.shared.upgrade().and_then(known).unwrap_or_default()
     }
 
+    fn is_rarely_called(&self, node: NodeId) -> bool {
+        self.shared.upgrade().is_some_and(|shared| shared.is_rarely_called(node))
+    }
+
     fn way_to(&self, node: NodeId) -> Option<(String, Boot)> {
         let shared = self.shared.upgrade()?;
         let known = shared.copies.read(|directory| {

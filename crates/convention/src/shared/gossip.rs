@@ -39,14 +39,23 @@ impl GossipView {
 
     /// Returns a host's liveness, which may be as old as [`CACHED_FOR`].
     pub(crate) fn liveness(&self, node: NodeId) -> Liveness {
+        self.read_liveness(|states| states.get(&node).copied().unwrap_or_default())
+    }
+
+    /// Does the same as [`Self::liveness`] for all hosts.
+    pub(crate) fn all_liveness(&self) -> BTreeMap<NodeId, Liveness> {
+        self.read_liveness(Clone::clone)
+    }
+
+    fn read_liveness<T>(&self, read: impl FnOnce(&BTreeMap<NodeId, Liveness>) -> T) -> T {
         {
             let (when, states) = &*self.states.read();
             if when.is_some_and(|when| when.elapsed() < CACHED_FOR) {
-                return states.get(&node).copied().unwrap_or_default();
+                return read(states);
             }
         }
         let states = self.gossip.lock().states();
-        let seen = states.get(&node).copied().unwrap_or_default();
+        let seen = read(&states);
         *self.states.write() = (Some(Instant::now()), states);
         seen
     }

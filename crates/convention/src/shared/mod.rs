@@ -83,6 +83,8 @@ pub(crate) struct ConventionCore {
 
 /// If the router is stalled for this long, the lease is no longer renewed, and other hosts take over the names.
 const STALLED_AFTER: Duration = Duration::from_secs(5);
+/// In a smaller cluster, connections between all hosts cost little.
+const LARGE_CLUSTER_HOSTS: usize = 12;
 
 impl ConventionCore {
     /// Records that the controller and the router are making progress.
@@ -99,6 +101,19 @@ impl ConventionCore {
     /// Returns whether the incarnation may be alive, as far as this agent knows.
     pub(crate) fn may_live(&self, node: NodeId, boot: Boot) -> bool {
         self.copies.read(|directory| directory.member(node).is_none() || directory.boot_lives(node, boot))
+    }
+
+    /// Returns whether a host is one of many with which this agent exchanges little more than gossip.
+    pub(crate) fn is_rarely_called(&self, node: NodeId) -> bool {
+        let hosts = match self.copies.read(|directory| directory.hosts().count()) {
+            // A new agent dials its first hosts before it has the name directory.
+            0 => self.data.belonging().map_or(0, |belonging| belonging.peers.len()),
+            hosts => hosts,
+        };
+        hosts >= LARGE_CLUSTER_HOSTS && {
+            let voters = self.leadership.voters();
+            !voters.contains(&node) && !voters.contains(&self.me)
+        }
     }
 
     /// Returns the agents to follow or to ask, in order of preference.

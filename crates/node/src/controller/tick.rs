@@ -8,15 +8,12 @@ impl Controller {
         let convention = self.parts.convention.clone();
         self.parts.router.spawn(async move { convention.serves() });
         self.publish_load();
-        let hosts = self.parts.convention.hosts();
-        let up = hosts.iter().filter(|host| host.liveness == Liveness::Up).count();
-        self.parts.metrics.hosts_up.set(up as u64);
-        self.parts.metrics.missing_links.set(self.parts.convention.missing_links().len() as u64);
+        if self.reporter.take_cluster_change() {
+            self.on_cluster_change();
+        }
         self.parts.metrics.suspicions.set(self.parts.convention.suspicions());
-        self.placer.keep_only(&hosts);
-        self.watchers.log_liveness_changes(&hosts);
         if !self.stopping {
-            self.reporter.record_changes(OwnHost::new(&self.processes, self.capabilities.effective()));
+            self.reporter.record_own_problems(&self.processes);
             if self.reporter.take_store_check() {
                 self.status(false, Box::new(drop));
             }
@@ -30,12 +27,26 @@ impl Controller {
         self.rebalance_if_due();
         self.balance_load_if_due();
         self.reconcile_deployments();
-        self.dead_letters.reconcile();
+        self.dead_letters.announce();
         self.remote_clients.disconnect_invalid(&self.parts.convention, &self.parts.router);
         self.topics.reconcile();
         self.retry_waiting_creations();
         self.on_name(NameEvent::Tick);
         self.notify_watchers();
+    }
+
+    /// Does the work that takes time in proportion to the number of hosts, which an idle agent skips.
+    fn on_cluster_change(&mut self) {
+        let hosts = self.parts.convention.hosts();
+        let up = hosts.iter().filter(|host| host.liveness == Liveness::Up).count();
+        self.parts.metrics.hosts_up.set(up as u64);
+        self.parts.metrics.missing_links.set(self.parts.convention.missing_links().len() as u64);
+        self.placer.keep_only(&hosts);
+        self.watchers.log_liveness_changes(&hosts);
+        self.dead_letters.reconcile();
+        if !self.stopping {
+            self.reporter.record_changes(OwnHost::new(&self.processes, self.capabilities.effective()));
+        }
     }
 
     pub(super) fn publish_load(&mut self) {

@@ -88,7 +88,8 @@ impl DeadLetterHub {
         self.announce();
     }
 
-    fn announce(&mut self) {
+    /// Tells the other hosts and the router whether dead letters are wanted.
+    pub(crate) fn announce(&mut self) {
         let has_local = !self.listeners.lock().local.is_empty() || self.recent.is_recording(now());
         if std::mem::replace(&mut self.is_announced, has_local) != has_local {
             self.convention.set_hears_dead_letters(has_local);

@@ -1,5 +1,6 @@
 //! A connection that has completed the greeting, and the information about its peer.
 
+use super::quiet::{InUse, QuietWatch};
 #[cfg(feature = "simulation")]
 use super::simulated;
 use odeon_protocol::{Boot, ConventionId, NodeId, directory::Role};
@@ -172,6 +173,7 @@ pub struct Connection {
     peer: Peer,
     kind: ConnectionPurpose,
     dialled: bool,
+    quiet: Option<QuietWatch>,
 }
 
 /// The transport beneath a connection.
@@ -184,13 +186,42 @@ pub(super) enum ConnectionInner {
 
 impl Connection {
     pub(super) const fn new(inner: quinn::Connection, peer: Peer, kind: ConnectionPurpose, dialled: bool) -> Self {
-        Self { inner: ConnectionInner::Quic(inner), peer, kind, dialled }
+        Self { inner: ConnectionInner::Quic(inner), peer, kind, dialled, quiet: None }
+    }
+
+    /// Marks a connection as [quiet](super::quiet).
+    pub(super) fn into_quiet(self, idle: Duration) -> Self {
+        Self { quiet: self.quic().map(|quic| QuietWatch::start(quic.clone(), idle)), ..self }
+    }
+
+    /// Returns whether the connection notices a lost peer only when it is used.
+    #[must_use]
+    pub const fn is_quiet(&self) -> bool {
+        self.quiet.is_some()
+    }
+
+    /// Makes a quiet connection expect packets from its peer.
+    pub(super) fn begin_use(&self) -> Option<InUse> {
+        Some(self.quiet.as_ref()?.begin_use(self.quic()?))
+    }
+
+    /// Returns whether a quiet connection was closed because its peer was silent.
+    pub(super) fn has_timed_out(&self) -> bool {
+        self.quiet.as_ref().is_some_and(QuietWatch::has_timed_out)
+    }
+
+    const fn quic(&self) -> Option<&quinn::Connection> {
+        match &self.inner {
+            ConnectionInner::Quic(quic) => Some(quic),
+            #[cfg(feature = "simulation")]
+            ConnectionInner::Simulated(_) => None,
+        }
     }
 
     #[cfg(feature = "simulation")]
     pub(super) fn simulated(end: Arc<simulated::ConnectionEnd>, kind: ConnectionPurpose, dialled: bool) -> Self {
         let peer = end.peer().clone();
-        Self { inner: ConnectionInner::Simulated(Arc::new(simulated::HeldEnd(end))), peer, kind, dialled }
+        Self { inner: ConnectionInner::Simulated(Arc::new(simulated::HeldEnd(end))), peer, kind, dialled, quiet: None }
     }
 
     /// Returns the peer.

@@ -14,6 +14,7 @@ use super::simulated;
 use super::{
     connection::{CloseCode, Connection, ConnectionClosed, ConnectionInner, ConnectionPurpose, Peer},
     message,
+    quiet::InUse,
 };
 use crate::BoxFuture;
 use answer::{answer_all, receive_datagrams};
@@ -200,6 +201,7 @@ impl Control {
         if body.len() > CONTROL_BYTES_MAX {
             return Err(RequestError::TooBig { bytes: body.len() });
         }
+        let in_use = self.connection.begin_use();
         let answers = match self.connection.inner() {
             ConnectionInner::Quic(quic) => {
                 ControlAnswers::Quic(ask(quic, SUBSCRIBE, body).await.map_err(|why| lost(quic, &why, false))?)
@@ -207,7 +209,7 @@ impl Control {
             #[cfg(feature = "simulation")]
             ConnectionInner::Simulated(held) => ControlAnswers::Simulated(held.0.subscribe(body)?),
         };
-        Ok(Subscription { answers, _connection: self.connection.clone() })
+        Ok(Subscription { answers, _connection: self.connection.clone(), _in_use: in_use })
     }
 
     /// Sends a datagram, which may be lost.
@@ -215,7 +217,7 @@ impl Control {
     /// # Errors
     /// See [`DatagramError`].
     pub fn datagram(&self, body: Bytes) -> Result<(), DatagramError> {
-        let bytes = body.len();
+        let (bytes, _in_use) = (body.len(), self.connection.begin_use());
         match self.connection.inner() {
             ConnectionInner::Quic(quic) => quic.send_datagram(body).map_err(|error| match error {
                 quinn::SendDatagramError::TooLarge => DatagramError::TooBig { bytes, max: self.datagram_max() },
@@ -248,8 +250,14 @@ impl Control {
 }
 
 async fn exchange(connection: &Connection, body: Bytes, urgency: Urgency) -> Result<Bytes, RequestError> {
+    let _in_use = connection.begin_use();
     match connection.inner() {
-        ConnectionInner::Quic(quic) => exchange_over_quic(quic, body, urgency).await,
+        ConnectionInner::Quic(quic) => exchange_over_quic(quic, body, urgency).await.map_err(|error| match error {
+            RequestError::Lost { may_have_run, .. } if connection.has_timed_out() => {
+                RequestError::Lost { why: ConnectionClosed::from(quinn::ConnectionError::TimedOut).text, may_have_run }
+            }
+            error => error,
+        }),
         #[cfg(feature = "simulation")]
         ConnectionInner::Simulated(held) => held.0.request(body).await,
     }
@@ -287,6 +295,7 @@ fn lost(quic: &quinn::Connection, why: &io::Error, may_have_run: bool) -> Reques
 pub struct Subscription {
     answers: ControlAnswers,
     _connection: Connection,
+    _in_use: Option<InUse>,
 }
 
 #[derive(Debug)]

@@ -35,8 +35,9 @@ use tokio::{runtime, task::JoinHandle, time::timeout};
 const ACCEPT_WITHIN: Duration = Duration::from_secs(5);
 /// How long a closing endpoint waits for its peers to be notified, and how long a refused dialler has to close its connection.
 const CLOSE_WITHIN: Duration = Duration::from_secs(1);
-/// The prefix of the initial id of a connection for large frames. The peer later chooses another id.
+/// The prefixes of the initial ids of a connection for large frames and of a quiet one. The peer later chooses another id.
 const LARGE_ID: [u8; 8] = *b"od-large";
+const QUIET_ID: [u8; 8] = *b"od-quiet";
 
 /// Decides whether to admit incoming connections, and receives the admitted ones.
 pub trait Acceptor: Send + Sync + 'static {
@@ -87,6 +88,7 @@ struct EndpointState {
     socket: SocketView,
     accepting: Mutex<Option<JoinHandle<()>>>,
     joins: HandshakeSlots,
+    quiet_server: Arc<quinn::ServerConfig>,
 }
 
 /// The reason why connecting to an agent failed.
@@ -177,9 +179,12 @@ impl Endpoint {
         let crypto = tls::server(&identity, &protocols)?;
         let mut server = quinn::ServerConfig::with_crypto(Arc::new(crypto));
         server.transport_config(settings.unauthenticated_transport()).max_incoming(4 * HANDSHAKES_MAX);
+        let mut quiet_server = server.clone();
+        quiet_server.transport_config(settings.quiet_transport(false));
         let (endpoint, socket) = endpoint_on(socket, &settings, Some(server))?;
         let (accepting, joins) = (Mutex::default(), HandshakeSlots::new(JOINS_MAX));
-        let shared = EndpointState { identity, settings, socket, accepting, joins };
+        let shared =
+            EndpointState { identity, settings, socket, accepting, joins, quiet_server: Arc::new(quiet_server) };
         Ok(Self { inner: EndpointInner::Quic(endpoint, Arc::new(shared)) })
     }
 
@@ -255,10 +260,27 @@ impl Endpoint {
         node: NodeId,
         kind: ConnectionPurpose,
     ) -> Result<Connection, DialError> {
+        self.dial_as(address, node, (kind, false)).await
+    }
+
+    /// Dials a control connection that costs almost nothing while it is unused. It notices a lost peer only when it is used.
+    ///
+    /// # Errors
+    /// See [`DialError`].
+    pub async fn dial_quiet(&self, address: SocketAddr, node: NodeId) -> Result<Connection, DialError> {
+        self.dial_as(address, node, (ConnectionPurpose::Control, true)).await
+    }
+
+    async fn dial_as(
+        &self,
+        address: SocketAddr,
+        node: NodeId,
+        (kind, is_quiet): DialKind,
+    ) -> Result<Connection, DialError> {
         let (within, outcome) = match &self.inner {
             EndpointInner::Quic(endpoint, shared) => {
                 let within = shared.settings.dial_within;
-                (within, timeout(within, connect(endpoint, shared, address, node, kind)).await)
+                (within, timeout(within, connect(endpoint, shared, address, node, (kind, is_quiet))).await)
             }
             #[cfg(feature = "simulation")]
             EndpointInner::Simulated(port) => {
@@ -286,7 +308,8 @@ impl Endpoint {
             EndpointInner::Simulated(_) => return Err(io::ErrorKind::Unsupported.into()),
         };
         let stranger = quinn::Endpoint::client((endpoint.local_addr()?.ip(), 0).into())?;
-        let reached = timeout(within, handshake(&stranger, shared, (address, node), ConnectionPurpose::Control)).await;
+        let reached =
+            timeout(within, handshake(&stranger, shared, (address, node), (ConnectionPurpose::Control, false))).await;
         let reached = reached.unwrap_or_else(|_| Err(unanswered(address, within)));
         Ok(reached.map(|connection| connection.close(CloseCode::Done.into(), b"reachability check only")))
     }
@@ -311,15 +334,18 @@ fn unanswered(address: SocketAddr, within: Duration) -> DialError {
     DialError::Unreachable { address, why: format!("no reply within {within:?}") }
 }
 
+/// The purpose of a connection, and whether it is quiet.
+type DialKind = (ConnectionPurpose, bool);
+
 async fn connect(
     endpoint: &quinn::Endpoint,
     shared: &EndpointState,
     address: SocketAddr,
     node: NodeId,
-    kind: ConnectionPurpose,
+    (kind, is_quiet): DialKind,
 ) -> Result<Connection, DialError> {
     let own = shared.settings.greeting();
-    let connection = handshake(endpoint, shared, (address, node), kind).await?;
+    let connection = handshake(endpoint, shared, (address, node), (kind, is_quiet)).await?;
     let greeting = match greeting::greet(&connection, &own).await {
         Ok(greeting) => greeting,
         // A refusal closes the connection, and only the close reason explains it.
@@ -343,7 +369,8 @@ async fn connect(
         return Err(DialError::OtherRecovery { address, has: has.clone(), wants });
     }
     let certificate = certificate(&connection).map_err(|why| DialError::Unreachable { address, why })?;
-    Ok(Connection::new(connection, peer(certificate, &greeting, address), kind, true))
+    let connection = Connection::new(connection, peer(certificate, &greeting, address), kind, true);
+    Ok(if is_quiet { connection.into_quiet(shared.settings.idle) } else { connection })
 }
 
 fn unproven(recovery: u64) -> String {
@@ -358,16 +385,16 @@ async fn handshake(
     endpoint: &quinn::Endpoint,
     shared: &EndpointState,
     (address, node): (SocketAddr, NodeId),
-    kind: ConnectionPurpose,
+    (kind, is_quiet): DialKind,
 ) -> Result<quinn::Connection, DialError> {
     let local = |why: &dyn std::fmt::Display| DialError::Local { address, why: why.to_string() };
     let EndpointState { identity, settings, .. } = shared;
     let verifier = PeerVerifier::for_dial(identity.clone(), node);
     let crypto = tls::client(identity, verifier.clone(), kind.protocol()).map_err(|error| local(&error))?;
     let mut config = quinn::ClientConfig::new(Arc::new(crypto));
-    config.transport_config(settings.transport());
-    if kind == ConnectionPurpose::Large {
-        config.initial_dst_cid_provider(Arc::new(large_id));
+    config.transport_config(if is_quiet { settings.quiet_transport(true) } else { settings.transport() });
+    if let Some(mark) = is_quiet.then_some(QUIET_ID).or((kind == ConnectionPurpose::Large).then_some(LARGE_ID)) {
+        config.initial_dst_cid_provider(Arc::new(move || marked_id(mark)));
     }
     let name = tls::dns_name(identity.convention(), node);
     let connecting = endpoint.connect_with(config, address, &name).map_err(|error| local(&error))?;
@@ -389,18 +416,14 @@ fn dial_error(address: SocketAddr, error: quinn::ConnectionError) -> DialError {
     }
 }
 
-/// The initial id of a connection for large frames, which makes the other end run it on the runtime for large frames. Other connections
-/// gain nothing from such an id, because the handshake determines their kind.
-fn large_id() -> ConnectionId {
-    let mut id = [0; LARGE_ID.len() + 8];
-    let (mark, random) = id.split_at_mut(LARGE_ID.len());
-    mark.copy_from_slice(&LARGE_ID);
-    random.copy_from_slice(&rand::random::<[u8; 8]>());
-    ConnectionId::new(&id)
+/// Returns an initial connection id with a prefix. The other end chooses the runtime and the timeouts by it, because it has to do so
+/// before the handshake.
+fn marked_id(mark: [u8; 8]) -> ConnectionId {
+    ConnectionId::new([mark, rand::random()].as_flattened())
 }
 
-fn is_large_id(id: &[u8]) -> bool {
-    id.len() == LARGE_ID.len() + 8 && id.starts_with(&LARGE_ID)
+fn has_mark(id: &[u8], mark: [u8; 8]) -> bool {
+    id.len() == 2 * mark.len() && id.starts_with(&mark)
 }
 
 /// Accepts connections until the endpoint closes. Handshakes run concurrently, so that a slow peer delays no others.
@@ -418,7 +441,7 @@ async fn accept_all(endpoint: quinn::Endpoint, shared: Arc<EndpointState>, accep
             continue;
         };
         // The runtime of a connection must be chosen at its first packet, before the handshake has confirmed its kind.
-        let large = shared.settings.large.as_ref().filter(|_| is_large_id(&incoming.orig_dst_cid()));
+        let large = shared.settings.large.as_ref().filter(|_| has_mark(&incoming.orig_dst_cid(), LARGE_ID));
         let runtime = large.cloned().unwrap_or_else(runtime::Handle::current);
         let (shared, acceptor) = (shared.clone(), acceptor.clone());
         runtime.spawn(boxed(async move {
@@ -437,9 +460,15 @@ async fn accept_one(
     acceptor: &dyn Acceptor,
 ) -> Result<(), String> {
     let late = |_| "the handshake timed out".to_owned();
-    let connecting = incoming.accept().map_err(|error| error.to_string())?;
+    let is_quiet = has_mark(&incoming.orig_dst_cid(), QUIET_ID);
+    let connecting = if is_quiet { incoming.accept_with(endpoint.quiet_server.clone()) } else { incoming.accept() };
+    let connecting = connecting.map_err(|error| error.to_string())?;
     let connection = timeout(ACCEPT_WITHIN, connecting).await.map_err(late)?.map_err(|error| error.to_string())?;
     let protocol = protocol(&connection);
+    if is_quiet && protocol != ConnectionPurpose::Control.protocol() {
+        connection.close(CloseCode::Garbage.into(), b"only a control connection can be quiet");
+        return Err("only a control connection can be quiet".into());
+    }
     let Some(kind) = ConnectionPurpose::of_protocol(&protocol) else {
         let Some(_slot) = endpoint.joins.take(connection.remote_address().ip()) else {
             connection.close(CloseCode::Refused.into(), b"too many hosts are joining at once. Try again");
@@ -455,7 +484,8 @@ async fn accept_one(
     let certificate = member(&connection)?;
     match timeout(ACCEPT_WITHIN, answer_greeting(endpoint, &connection, certificate, kind, acceptor)).await {
         Ok(Ok(peer)) => {
-            acceptor.accepted(Connection::new(connection, peer, kind, false));
+            let connection = Connection::new(connection, peer, kind, false);
+            acceptor.accepted(if is_quiet { connection.into_quiet(endpoint.settings.idle) } else { connection });
             Ok(())
         }
         Ok(Err((code, why))) => {

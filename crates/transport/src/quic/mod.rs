@@ -27,6 +27,7 @@ mod greeting;
 pub mod lanes;
 mod message;
 mod places;
+mod quiet;
 mod settings;
 #[cfg(feature = "simulation")]
 #[doc(hidden)]

@@ -15,6 +15,13 @@ pub(crate) const RECEIVE_WINDOW: VarInt = VarInt::from_u32(32 << 20);
 /// The same limit for a peer without a certificate, which only needs to send a join request.
 const UNAUTHENTICATED_WINDOW: VarInt = VarInt::from_u32(2 * JOIN_REQUEST_BYTES_MAX as u32);
 
+/// The number of streams of each kind that a peer may have open, and the number with which a quiet connection begins.
+pub(super) const STREAMS: VarInt = VarInt::from_u32(1024);
+pub(super) const QUIET_STREAMS: VarInt = VarInt::from_u32(16);
+/// The keep-alive interval of a [quiet](super::quiet) connection. Firewalls commonly forget a UDP flow after 30 s.
+const QUIET_KEEP_ALIVE: Duration = Duration::from_secs(25);
+const QUIET_IDLE: Duration = Duration::from_secs(60);
+
 /// The largest UDP payload that a connection tries. A connection starts with 1,200 bytes, and then probes the path's MTU. One system call
 /// sends ten packets, and is limited to less than 64 KiB.
 pub(super) const PACKET_BYTES_MAX: u16 = 6400;
@@ -68,6 +75,17 @@ impl Settings {
         Arc::new(self.transport_receiving(UNAUTHENTICATED_WINDOW))
     }
 
+    /// Returns the configuration for quiet connections, for the end that dials or for the other one.
+    pub(super) fn quiet_transport(&self, dials: bool) -> Arc<TransportConfig> {
+        let mut transport = self.transport_receiving(if dials { RECEIVE_WINDOW } else { UNAUTHENTICATED_WINDOW });
+        transport.keep_alive_interval(dials.then_some(QUIET_KEEP_ALIVE)).max_idle_timeout(QUIET_IDLE.try_into().ok());
+        // The probes for larger packets would cost more than the handshake, and control messages are mostly small.
+        transport.mtu_discovery_config(None);
+        // So would the table entries that quinn creates in advance for each stream that may be opened.
+        transport.max_concurrent_bidi_streams(QUIET_STREAMS).max_concurrent_uni_streams(VarInt::from_u32(0));
+        Arc::new(transport)
+    }
+
     fn transport_receiving(&self, window: VarInt) -> TransportConfig {
         let mut acks = AckFrequencyConfig::default();
         // The tail-loss timer includes the peer's acknowledgement delay, which is 25 ms by default.
@@ -80,8 +98,8 @@ impl Settings {
             .initial_rtt(Duration::from_millis(20))
             .keep_alive_interval(Some(self.keep_alive))
             .max_idle_timeout(self.idle.try_into().ok())
-            .max_concurrent_bidi_streams(VarInt::from_u32(1024))
-            .max_concurrent_uni_streams(VarInt::from_u32(1024))
+            .max_concurrent_bidi_streams(STREAMS)
+            .max_concurrent_uni_streams(STREAMS)
             .stream_receive_window(VarInt::from_u32(4 << 20))
             .receive_window(window)
             .datagram_receive_buffer_size(Some(256 << 10))

@@ -24,6 +24,8 @@ use tokio::{
 const DIAL_PAUSE: Duration = Duration::from_millis(250);
 /// This many consecutive refusals mean that this host is no longer a member. One is not enough, because an agent's view may be stale.
 const REFUSALS_MAX: u32 = 6;
+/// The limit lets an overloaded host finish its handshakes before they time out.
+pub(super) const TRIED_DIALS_MAX: usize = 4;
 
 const STOPPING: &str = "the agent is stopping";
 
@@ -43,6 +45,13 @@ impl PeerConnections {
     /// Like `want`, and then sends a datagram. The datagram is dropped if a dial is already in flight.
     pub(crate) fn want_to_tell(&self, node: NodeId, body: Bytes) {
         self.dial_for(node, |control| drop(control.datagram(body)));
+    }
+
+    /// Like `want_to_tell`, unless [`TRIED_DIALS_MAX`] such dials are in flight. Returns whether it has dialled.
+    pub(crate) fn try_to_tell(&self, node: NodeId, body: Bytes) -> bool {
+        let Ok(turn) = self.tried_dials.clone().try_acquire_owned() else { return false };
+        self.dial_for(node, move |control| drop((control.datagram(body), turn)));
+        true
     }
 
     fn dial_for(&self, node: NodeId, then: impl FnOnce(&Control) + Send + 'static) {
@@ -114,6 +123,8 @@ impl PeerConnections {
         // here.
         let reached = self.connected_to(node).map(|control| control.connection().peer().address);
         let endpoint = self.endpoint.clone();
+        let is_quiet =
+            kind == ConnectionPurpose::Control && self.home().is_some_and(|home| home.is_rarely_called(node));
         let dialled = self.runtime_of(kind).spawn(boxed(async move {
             let (mut why, mut refused) = (format!("cannot resolve {address}"), false);
             let found = match (lookup_host(&address).await, reached) {
@@ -122,7 +133,12 @@ impl PeerConnections {
                 (Err(error), None) => return Err(DialFailure::Unreached(format!("{why}: {error}"))),
             };
             for address in reached.into_iter().chain(found) {
-                match endpoint.dial(address, node, kind).await {
+                let dialled = if is_quiet {
+                    endpoint.dial_quiet(address, node).await
+                } else {
+                    endpoint.dial(address, node, kind).await
+                };
+                match dialled {
                     Ok(connection) => return Ok(connection),
                     Err(DialError::OtherRecovery { has, wants, .. }) if has.number > wants => {
                         let why = format!("{address} belongs to a later recovery of the name directory");

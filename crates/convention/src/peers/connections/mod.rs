@@ -45,7 +45,7 @@ use std::{
 };
 use tokio::{
     runtime,
-    sync::Notify,
+    sync::{Notify, Semaphore},
     time::{Instant, sleep, timeout, timeout_at},
 };
 
@@ -80,6 +80,9 @@ pub(crate) trait Home: Send + Sync + 'static {
 
     /// Returns a host's address and its newest known incarnation, or `None` for an unknown host.
     fn way_to(&self, node: NodeId) -> Option<(String, Boot)>;
+
+    /// Returns whether the control connection to this host should be quiet, because it is one of many that are rarely used.
+    fn is_rarely_called(&self, node: NodeId) -> bool;
 }
 
 /// See the module documentation.
@@ -95,6 +98,8 @@ pub(crate) struct PeerConnections {
     service: RwLock<Option<Arc<dyn PeerService>>>,
     facts: HostFacts,
     controls: Mutex<BTreeMap<NodeId, Arc<PeerConnection>>>,
+    /// Limits the dials of [`Self::try_to_tell`].
+    tried_dials: Arc<Semaphore>,
     pub(crate) links: PeerLinks,
     /// The convention's runtime.
     runtime: runtime::Handle,
@@ -179,6 +184,7 @@ impl PeerConnections {
             service: RwLock::default(),
             facts: HostFacts::new(me, boot),
             controls: Mutex::default(),
+            tried_dials: Arc::new(Semaphore::new(dials::TRIED_DIALS_MAX)),
             links: PeerLinks::new(me, boot, this.clone()),
             runtime: runtime::Handle::current(),
             router,
@@ -398,11 +404,16 @@ impl PeerConnections {
     /// Closes connections to former members and to peers with an expired certificate, and discards closed connections.
     pub(crate) fn weed(&self, belongs: impl Fn(NodeId) -> bool) {
         let now = wall();
+        // A quiet connection would notice that only when it is used, and the request would fail.
+        let has_restarted =
+            |peer: &Peer| self.home().and_then(|home| home.way_to(peer.node)).is_some_and(|(_, boot)| boot > peer.boot);
         for (node, control) in self.connected() {
             if !belongs(node) {
                 control.close(CloseCode::Refused, "this host is not a member of the cluster");
             } else if control.connection().peer().not_after < now {
                 control.close(CloseCode::Expired, "the certificate has expired");
+            } else if control.connection().is_quiet() && has_restarted(control.connection().peer()) {
+                control.close(CloseCode::Duplicate, "the peer has restarted");
             }
         }
         let ways: Vec<_> = self.controls.lock().iter().map(|(node, way)| (*node, way.clone())).collect();

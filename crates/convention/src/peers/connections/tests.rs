@@ -46,6 +46,10 @@ impl Home for Acquainted {
         0
     }
 
+    fn is_rarely_called(&self, _: NodeId) -> bool {
+        false
+    }
+
     fn way_to(&self, _: NodeId) -> Option<(String, Boot)> {
         Some((self.other.to_string(), Boot(1)))
     }

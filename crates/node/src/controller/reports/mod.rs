@@ -12,7 +12,7 @@ use crate::{
     workflows::Workflows,
 };
 use odeon_cluster::{Liveness, capability::Map};
-use odeon_convention::ConventionHandle;
+use odeon_convention::{ClusterStamp, ConventionHandle};
 use odeon_protocol::{
     Time,
     api::{DatabaseStatus, Health, HostRow, StateStore, Status, StoreStatus},
@@ -40,6 +40,8 @@ pub(super) struct Reporter {
     store_checked: Time,
     /// The cluster as it was at the last tick, once the agent has joined it.
     view: Option<ClusterView>,
+    /// The stamp at the last tick, and whether this host was without a quorum.
+    stamp: Option<(ClusterStamp, bool)>,
 }
 
 /// This host's current state, which is newer than what it has published to the cluster.
@@ -77,6 +79,7 @@ impl Reporter {
             ages: ProblemAges::default(),
             store_checked: odeon_sys::clock::now(),
             view: None,
+            stamp: None,
         }
     }
 
@@ -168,13 +171,26 @@ impl Reporter {
         is_due
     }
 
+    /// Returns whether the cluster may have changed since the last call.
+    pub(super) fn take_cluster_change(&mut self) -> bool {
+        let now = Some((self.convention.stamp(), is_alone(&self.convention)));
+        std::mem::replace(&mut self.stamp, now) != self.stamp
+    }
+
+    /// Records when each problem of this host begins.
+    pub(super) fn record_own_problems(&mut self, processes: &ProcessTable) {
+        if self.view.is_some() {
+            drop(self.own_problems(processes));
+        }
+    }
+
     /// Records the changes of the cluster since the last tick.
     pub(super) fn record_changes(&mut self, host: OwnHost<'_>) {
         if !self.event_log.is_persistent() || self.view.is_none() && !self.convention.is_ready() {
             return;
         }
         // This records when each problem begins.
-        drop((self.own_problems(host.processes), self.membership_problems(host)));
+        drop(self.membership_problems(host));
         let now = ClusterView::of(&self.convention, !is_alone(&self.convention));
         let events = self.view.get_or_insert_with(|| now.clone()).advance(now);
         events.into_iter().for_each(|event| self.event_log.record(event));

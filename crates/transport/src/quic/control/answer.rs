@@ -6,6 +6,7 @@ use super::{
 use crate::quic::{
     connection::{CloseCode, Peer},
     message,
+    settings::{QUIET_STREAMS, STREAMS},
 };
 use odeon_protocol::{erase::boxed, limits::CONTROL_BYTES_MAX};
 use std::{io, sync::Arc};
@@ -14,7 +15,13 @@ use std::{io, sync::Arc};
 /// wait for a permit. The requests of a peer that obeys QC-1 never wait.
 pub(super) async fn answer_all(connection: quinn::Connection, peer: Peer, serve: Arc<dyn ServePeer>) {
     let (room, peer) = (Arc::<RequestPermits>::default(), Arc::new(peer));
+    let mut accepted = 0;
     while let Ok((send, receive)) = connection.accept_bi().await {
+        accepted += 1;
+        // A quiet connection gets the full limit long before the peer's requests could use up the initial one.
+        if accepted == QUIET_STREAMS.into_inner() / 2 {
+            connection.set_max_concurrent_bi_streams(STREAMS);
+        }
         let (connection, peer, serve, room) = (connection.clone(), peer.clone(), serve.clone(), room.clone());
         tokio::spawn(boxed(async move {
             let outcome = answer(&peer, &*serve, (send, receive), &room).await;
@@ -73,6 +80,9 @@ async fn answer(
 
 pub(super) async fn receive_datagrams(connection: quinn::Connection, peer: Peer, serve: Arc<dyn ServePeer>) {
     while let Ok(body) = connection.read_datagram().await {
-        serve.datagram(&peer, body);
+        // A quiet connection sends empty ones to get an acknowledgement.
+        if !body.is_empty() {
+            serve.datagram(&peer, body);
+        }
     }
 }

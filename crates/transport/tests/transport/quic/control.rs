@@ -1,21 +1,25 @@
 //! Tests requests, subscriptions and datagrams.
 
-use super::common::{Agent, authority, soon};
+use super::common::{Agent, authority, identity, soon};
 use bytes::Bytes;
-use odeon_protocol::limits::{CONTROL_BYTES_MAX, REQUESTS_MAX};
+use odeon_protocol::{
+    Boot,
+    limits::{CONTROL_BYTES_MAX, REQUESTS_MAX},
+};
 use odeon_transport::{
     BoxFuture,
     quic::{
-        ConnectionPurpose, Control, DatagramError, Peer, Publisher, RequestError, ServePeer,
+        Connection, ConnectionPurpose, Control, DatagramError, Peer, Publisher, RequestError, ServePeer, Settings,
         Urgency::{Ordinary, Urgent},
     },
+    tls::NodeKey,
 };
 use std::{
     sync::{
         Arc,
         atomic::{AtomicBool, AtomicUsize, Ordering},
     },
-    time::Duration,
+    time::{Duration, SystemTime},
 };
 use tokio::sync::{Notify, mpsc};
 
@@ -82,7 +86,11 @@ struct Pair {
 async fn pair() -> Pair {
     let authority = authority(7);
     let (a, mut b) = (Agent::start(&authority), Agent::start(&authority));
-    let (dialled, accepted) = a.dial(&mut b, ConnectionPurpose::Control).await;
+    let ends = a.dial(&mut b, ConnectionPurpose::Control).await;
+    serve((a, b), ends)
+}
+
+fn serve((a, b): (Agent, Agent), (dialled, accepted): (Connection, Connection)) -> Pair {
     let (sender, datagrams) = mpsc::channel(16);
     let (release, running, dropped) = (Arc::<Notify>::default(), Arc::default(), Arc::<AtomicBool>::default());
     let service = Arc::new(Service {
@@ -226,4 +234,63 @@ async fn lost_connection_fails_requests_in_flight() {
     let error = pair.client.request(Bytes::new(), WITHIN, Ordinary).await.unwrap_err();
     assert!(!error.may_have_run(), "{error}");
     assert_eq!(pair.client.datagram(Bytes::new()), Err(DatagramError::Lost));
+}
+
+#[tokio::test]
+async fn a_quiet_connection_carries_as_many_requests_as_any_other() {
+    let authority = authority(7);
+    let (a, mut b) = (Agent::start(&authority), Agent::start(&authority));
+    let ends =
+        (soon(a.endpoint.dial_quiet(b.address, b.node())).await.unwrap(), soon(b.accepted.recv()).await.unwrap());
+    let pair = serve((a, b), ends);
+    for control in [&pair.client, &pair.server].repeat(REQUESTS_MAX) {
+        let control = control.clone();
+        tokio::spawn(async move { control.request(Bytes::from_static(b"hang"), 6 * WITHIN, Ordinary).await });
+    }
+    let all_run = async {
+        while pair.running.load(Ordering::SeqCst) < 2 * REQUESTS_MAX {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
+    };
+    soon(all_run).await;
+}
+
+/// One end runs on a runtime of its own, which the test stops in order to silence that end.
+#[tokio::test]
+async fn a_quiet_connection_notices_a_silent_peer_only_when_it_is_used() {
+    const IDLE: Duration = Duration::from_millis(900);
+    for dialler_is_silenced in [false, true] {
+        let (authority, settings) = (authority(7), Settings { idle: IDLE, ..Settings::new(Boot(1)) });
+        let start = || {
+            let own = identity(&authority, &NodeKey::create().unwrap(), SystemTime::now());
+            Agent::with_settings(own, settings.clone(), None)
+        };
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+        let (other, (silence, silenced)) = (runtime.handle().clone(), tokio::sync::oneshot::channel::<()>());
+        let thread = std::thread::spawn(move || (runtime.block_on(silenced), runtime));
+        let steady = start();
+        let silent = {
+            let _entered = other.enter();
+            start()
+        };
+        let (a, mut b) = if dialler_is_silenced { (silent, steady) } else { (steady, silent) };
+        let (endpoint, address, node) = (a.endpoint.clone(), b.address, b.node());
+        let dialler = if dialler_is_silenced { other } else { tokio::runtime::Handle::current() };
+        let dialled = soon(dialler.spawn(async move { endpoint.dial_quiet(address, node).await })).await.unwrap();
+        let ends = (dialled.unwrap(), soon(b.accepted.recv()).await.unwrap());
+        assert!(ends.0.is_quiet() && ends.1.is_quiet());
+        let pair = serve((a, b), ends);
+        let control = if dialler_is_silenced { &pair.server } else { &pair.client };
+
+        let slow = control.request(Bytes::from_static(b"hang"), 2 * IDLE, Ordinary).await;
+        assert_eq!(slow, Err(RequestError::Timeout(2 * IDLE)), "a peer that is only slow stays connected");
+        pair.release.notify_one();
+        tokio::time::sleep(IDLE).await;
+        drop(silence);
+        let (_, runtime) = thread.join().unwrap();
+        tokio::time::timeout(2 * IDLE, control.closed()).await.expect_err("an unused connection stays open");
+        let lost = control.request(Bytes::new(), WITHIN, Ordinary).await;
+        assert_eq!(lost, Err(RequestError::Lost { why: "the connection timed out".into(), may_have_run: true }));
+        runtime.shutdown_background();
+    }
 }
