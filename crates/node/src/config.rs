@@ -89,7 +89,7 @@ pub struct AgentConfig {
     /// How long a surplus member of a troupe (pool) may be idle before it is retired. A shorter time frees memory sooner, and a longer time
     /// avoids restarting members under bursty load.
     pub troupe_idle: Duration,
-    /// Whether this host automatically moves actors to hosts that have too few.
+    /// Whether this host automatically moves actors to hosts that have fewer actors or less work.
     pub rebalances: bool,
     /// When deactivated and dormant actors are archived.
     pub tiers: TierLimits,

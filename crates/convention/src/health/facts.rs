@@ -1,8 +1,8 @@
 //! Spreads the facts of each host (capabilities, actor types and load) by anti-entropy. Only a host itself writes its facts.
 //!
 //! Every second the agent sends a digest to a random peer, which replies with the facts that this agent lacks. A change of the agent's own
-//! facts is announced to all peers immediately, and peers that are behind then fetch it. Changes of load are announced only in small
-//! clusters.
+//! facts is announced to all connected peers immediately, and peers that are behind then fetch it. The others learn of it from their
+//! exchanges. Changes of load are announced only in small clusters.
 
 use crate::{health::missing, shared::ConventionCore};
 use odeon_cluster::{
@@ -99,7 +99,7 @@ fn follow(shared: &Arc<ConventionCore>, from: NodeId, hint: &Hint) {
 
 /// Pulls facts from some connected peers, then announces this host's facts to all of them.
 ///
-/// As a result, a host that is ready knows the capabilities of the other hosts, and they learn its own.
+/// As a result, a host that is ready knows the capabilities of the other hosts, and the connected ones learn its own.
 pub(crate) async fn catch_up(shared: &Arc<ConventionCore>) {
     refresh_members(shared);
     let (mut peers, mut pulls) = (shared.peers.connected(), JoinSet::new());
