@@ -25,7 +25,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 /// The timeout for a replica's reply to a batch or a page. Writing many states to a slow disk takes a long time.
-const REPLICA_TIMEOUT: Duration = Duration::from_secs(3);
+pub(crate) const REPLICA_TIMEOUT: Duration = Duration::from_secs(3);
 /// A list is retried for this long, because the replica set may be changing.
 const LIST_WAIT: Duration = Duration::from_secs(2);
 /// If the replicas that were asked first have not returned a page after this long, the others are asked too.

@@ -316,7 +316,7 @@ impl Link {
         });
     }
 
-    /// Queues a frame. On a runner thread, frames are batched before the link's thread is notified.
+    /// Queues a frame. A runner, or the thread that reads the link, batches its frames and writes them itself.
     fn queue(&self, class: Class, write: impl FnOnce(&mut BytesMut)) -> Result<(), PushError> {
         if !scheduler::gathers_for(self.id()) {
             return self.outbox.try_push(class, write);

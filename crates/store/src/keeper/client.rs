@@ -5,11 +5,15 @@
 //! For the same reason the client receives a [`StoreView`], instead of locking the name directory for every batch.
 
 use super::StateKeeper;
-use crate::{StoreMetrics, backend::StateBackend, observe};
+use crate::{
+    StoreMetrics,
+    backend::{REPLICA_TIMEOUT, StateBackend},
+    observe,
+};
 use odeon_cluster::states::{
     ClientAction, ClientEvent, ReplicaRequest, StateClient, StateCopies, StateOutcome, StateRequest,
 };
-use odeon_convention::{ProposeError, are_small_saves};
+use odeon_convention::{CallError, ProposeError, are_small_saves};
 use odeon_protocol::{
     Boot, NodeId, WorkerId,
     control::{FromAgent, Refusal},
@@ -187,6 +191,9 @@ impl ClientDriver {
     fn send(&self, copy: NodeId, (turn, number): (u64, u64), requests: Vec<StateRequest>) {
         let (backend, events) = (self.keeper.backend.clone(), self.keeper.asked.clone());
         let is_light = matches!(backend, StateBackend::Replicas(_)) && are_small_saves(&requests);
+        if is_light && copy == self.keeper.convention.me() {
+            return self.send_here((turn, number), requests);
+        }
         let party = (copy, self.view.link_peers.get(&copy).copied());
         let exchange = boxed(async move {
             let answer = backend.ask(party, number, requests).await.map_err(|error| error.to_string());
@@ -197,5 +204,16 @@ impl ClientDriver {
         } else {
             self.main_runtime.spawn(exchange);
         }
+    }
+
+    /// Passes a batch directly to this host's replica, instead of through the server for other hosts' requests.
+    fn send_here(&self, (turn, number): (u64, u64), requests: Vec<StateRequest>) {
+        let (copy, replica, events) =
+            (self.keeper.convention.me(), self.keeper.replica.clone(), self.keeper.asked.clone());
+        tokio::spawn(boxed(async move {
+            let late = |_| CallError::Unanswered { node: copy, why: "the request timed out".into() }.to_string();
+            let answer = timeout(REPLICA_TIMEOUT, replica.answer(number, requests)).await.map_err(late);
+            events.push(ClientMessage::Event(ClientEvent::Answered { copy, turn, answer }));
+        }));
     }
 }

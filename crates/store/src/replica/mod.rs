@@ -23,7 +23,7 @@ use error::ReplicaError;
 pub(super) use local::AWAITS_IMPORT;
 use local::LocalReplica;
 use odeon_cluster::states::{
-    Condition, ReplicaReply, ReplicaReport, ReplicaRequest, ReplicaView, StateAnswers, TOMBSTONE_SECONDS,
+    Condition, ReplicaReply, ReplicaReport, ReplicaRequest, ReplicaView, StateAnswers, StateRequest, TOMBSTONE_SECONDS,
 };
 use odeon_convention::ConventionHandle;
 use odeon_protocol::{
@@ -87,14 +87,7 @@ impl Replica {
     /// Answers another agent, or this one.
     pub(super) async fn serve(&self, request: PeerRequest) -> PeerReply {
         match request {
-            PeerRequest::States { .. } if !self.is_member() => {
-                PeerReply::States(StateAnswers::Elsewhere { number: self.view.borrow().copies.number })
-            }
-            PeerRequest::States { number, requests } => {
-                let answers = self.writer.answer(number, requests).await;
-                self.pause.wait().await;
-                PeerReply::States(answers)
-            }
+            PeerRequest::States { number, requests } => PeerReply::States(self.answer(number, requests).await),
             PeerRequest::StatePage { number, after, is_list } if self.is_member() => {
                 let page = self.writer.run(move |local| local.page(number, after.as_deref(), is_list)).await;
                 PeerReply::StatePage(page.ok())
@@ -105,6 +98,16 @@ impl Replica {
             },
             _ => PeerReply::StatePage(None),
         }
+    }
+
+    /// Answers a batch of saves and loads.
+    pub(super) async fn answer(&self, number: u64, requests: Vec<StateRequest>) -> StateAnswers {
+        if !self.is_member() {
+            return StateAnswers::Elsewhere { number: self.view.borrow().copies.number };
+        }
+        let answers = self.writer.answer(number, requests).await;
+        self.pause.wait().await;
+        answers
     }
 
     async fn serve_own(&self, request: ReplicaRequest) -> Result<ReplicaReply, ReplicaError> {

@@ -22,6 +22,10 @@ pub(super) const QUIET_STREAMS: VarInt = VarInt::from_u32(16);
 const QUIET_KEEP_ALIVE: Duration = Duration::from_secs(25);
 const QUIET_IDLE: Duration = Duration::from_secs(60);
 
+/// The peer may leave this many packets unacknowledged for its acknowledgement delay. The acknowledgement then usually travels with a
+/// reply, instead of in a packet of its own. More would make a sender wait for that delay when losses have shrunk its window.
+const UNACKNOWLEDGED_PACKETS: VarInt = VarInt::from_u32(3);
+
 /// The largest UDP payload that a connection tries. A connection starts with 1,200 bytes, and then probes the path's MTU. One system call
 /// sends ten packets, and is limited to less than 64 KiB.
 pub(super) const PACKET_BYTES_MAX: u16 = 6400;
@@ -90,6 +94,7 @@ impl Settings {
         let mut acks = AckFrequencyConfig::default();
         // The tail-loss timer includes the peer's acknowledgement delay, which is 25 ms by default.
         acks.max_ack_delay(Some(Duration::from_millis(5)));
+        acks.ack_eliciting_threshold(UNACKNOWLEDGED_PACKETS);
         let mut discovery = MtuDiscoveryConfig::default();
         discovery.upper_bound(PACKET_BYTES_MAX);
         let mut transport = TransportConfig::default();

@@ -17,6 +17,7 @@
 //! - **R-4 (nothing stays behind).** Outgoing frames that a runner's cells have queued are flushed before the runner sleeps, and after a
 //!   few cells at the latest. If one cell blocks the runner, the monitor flushes them.
 
+mod gathering;
 mod guest;
 mod hosted;
 mod monitor;
@@ -136,8 +137,6 @@ struct RunnerBacklog {
 }
 
 thread_local! {
-    /// The scheduler whose wakeups are deferred, and the number of cells that have become ready in the meantime.
-    static GATHERING: Cell<(*const Scheduler, usize)> = const { Cell::new((ptr::null(), 0)) };
     static RUNNER: Cell<*const Runner> = const { Cell::new(ptr::null()) };
     static SCRATCH: RefCell<Scratch> = RefCell::new(Scratch::new());
 }
@@ -331,18 +330,9 @@ impl Scheduler {
     /// Queues a cell for any runner.
     fn inject(&self, task: Task) {
         self.injector.push(task);
-        let (gathering, ready) = GATHERING.get();
-        if ptr::eq(gathering, self) {
-            GATHERING.set((gathering, ready + 1));
-        } else {
+        if !gathering::defer_wake(self) {
             self.wake_for_injected();
         }
-    }
-
-    /// Defers waking runners for the cells that this thread makes ready until the guard is dropped. Each runner is then woken at most once,
-    /// not once per message.
-    pub(crate) fn gather(&self) -> Gathering<'_> {
-        Gathering { scheduler: self, before: GATHERING.replace((self, 0)) }
     }
 
     /// Sets the function that flushes queue `id`. Only the first call has an effect.
@@ -365,33 +355,21 @@ impl Scheduler {
     }
 }
 
-/// See [`Scheduler::gather`].
-pub(crate) struct Gathering<'a> {
-    scheduler: &'a Scheduler,
-    before: (*const Scheduler, usize),
-}
-
-impl Drop for Gathering<'_> {
-    fn drop(&mut self) {
-        let (_, ready) = GATHERING.replace(self.before);
-        for _ in 0..ready.min(self.scheduler.runners) {
-            self.scheduler.wake_for_injected();
-        }
-    }
-}
-
-/// Returns whether this thread is a runner of the system that sends through queue `id`.
+/// Returns whether this thread flushes queue `id` by itself, because it is a runner of that system or delivers messages to it.
 pub(crate) fn gathers_for(id: usize) -> bool {
     // SAFETY: `run_seat` points this at a runner on its own stack, and clears it before that runner is dropped.
-    let runner = unsafe { RUNNER.get().as_ref() };
-    runner.and_then(|runner| runner.scheduler.outgoing.get()).is_some_and(|outgoing| outgoing.id == id)
+    match unsafe { RUNNER.get().as_ref() } {
+        Some(runner) => runner.scheduler.outgoing.get().is_some_and(|outgoing| outgoing.id == id),
+        None => gathering::flushes(id),
+    }
 }
 
 /// Schedules a flush of the messages that were just queued. Call it after queueing, if [`gathers_for`] returns `true`.
 pub(crate) fn flush_later() {
     // SAFETY: as above.
-    if let Some(runner) = unsafe { RUNNER.get().as_ref() } {
-        runner.scheduler.here(runner.seat).unsent.store(true, Ordering::Release);
+    match unsafe { RUNNER.get().as_ref() } {
+        Some(runner) => runner.scheduler.here(runner.seat).unsent.store(true, Ordering::Release),
+        None => gathering::flush_later(),
     }
 }
 
