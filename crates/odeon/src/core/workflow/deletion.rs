@@ -67,7 +67,8 @@ impl Workflow<'_> {
 pub(crate) async fn erase(cell: Arc<dyn AnyCell>) -> Result {
     let head = cell.head();
     let Some(saves) = &head.saves else { return Ok(()) };
-    let (waiter, saved) = oneshot::channel();
+    let ((waiter, saved), (version, committed)) = (oneshot::channel(), saves.versions());
+    let keeps_acknowledged = saves.policy.always || committed >= version;
     saves.save(&cell, Ok(Vec::new()), SavePoint::AfterHandler, Some(waiter));
     let outcome = saved.await.unwrap_or_else(|_| Err(Error::other("the result of the save was lost")));
     let askers = {
@@ -82,6 +83,10 @@ pub(crate) async fn erase(cell: Arc<dyn AnyCell>) -> Result {
         }
         Err(error) => {
             tracing::warn!(actor = %head.label(), %error, "failed to delete an actor's state");
+            if keeps_acknowledged {
+                // The stored state remains, so the actor's end must not be reported as a loss.
+                head.system.unsaved.forget(head);
+            }
             askers.into_iter().for_each(|asker| asker.fail(error.clone()));
         }
     }
@@ -94,4 +99,39 @@ pub(crate) fn free_name_at_end(cell: &Arc<dyn AnyCell>) {
         cell.head().system.backend().deleted(cell);
     }
     cell::end(cell, false);
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::prelude::*;
+    use std::fs;
+
+    #[message(reply = u64)]
+    struct Add;
+
+    #[data]
+    #[derive(Default)]
+    struct Total {
+        value: u64,
+    }
+
+    #[actor("test.total", durable = "always")]
+    impl Total {
+        fn add(&mut self, _: Add) -> u64 {
+            self.value += 1;
+            self.value
+        }
+    }
+
+    #[tokio::test]
+    async fn a_failed_deletion_is_not_reported_as_lost_changes() {
+        let folder = tempfile::tempdir().unwrap();
+        let system = System::local().keep_states_in(folder.path()).unwrap();
+        let (total, file) = (system.named::<Total>("a"), folder.path().join("test.total%2fa.state"));
+        total.ask(Add).await.unwrap();
+        fs::remove_file(&file).and_then(|()| fs::create_dir(&file)).unwrap();
+        system.delete(&total).await.unwrap_err();
+        system.stop().await;
+        system.inner.unsaved.check_nothing_lost().unwrap();
+    }
 }

@@ -66,6 +66,14 @@ impl Journal {
             Recovered { old: read(&folder.join(OLD), false)?.map(|(records, _)| records), ..Recovered::default() };
         if let Some((records, len)) = read(&folder.join(CURRENT), true)? {
             let file = OpenOptions::new().write(true).open(folder.join(CURRENT))?;
+            if let bytes @ 1.. = file.metadata()?.len().saturating_sub(len) {
+                tracing::warn!(
+                    folder = %folder.display(),
+                    bytes,
+                    "discarding an incomplete commit at the end of the journal. After a crash, it had not been \
+                     acknowledged. If the folder is a copy, check that the copy is complete"
+                );
+            }
             (journal.file, journal.len, journal.is_torn, recovered.current) = (Some(file), len, true, records);
             // This also syncs the last frame, which may exist only in the page cache.
             journal.repair().and_then(|()| sync_folder(folder))?;
