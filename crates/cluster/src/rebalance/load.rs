@@ -82,6 +82,23 @@ pub struct LoadMoves {
 /// The moves of one round, by their targets.
 pub type LoadPlan = BTreeMap<NodeId, LoadMoves>;
 
+/// Why a busy host plans no moves.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum LoadObstacle {
+    /// The window still has the work of actors that have left.
+    #[error("it has just moved hot actors, and the figures of work lag by up to ten seconds")]
+    Measuring,
+    /// Its work comes from actors that are pinned, cannot move, or are not hot.
+    #[error("its work stays, because none of its hot actors can move, or no single actor is hot")]
+    NoMovableActor,
+    /// See LB-4.
+    #[error("its work stays, because its hot actors have moved within the last five minutes")]
+    RecentlyMoved,
+    /// See LB-2.
+    #[error("its work stays, because any move would make another host about as busy. Split the hottest actor")]
+    NoGain,
+}
+
 /// One host's part in balancing the load. See the module documentation.
 #[derive(Debug, Default)]
 pub struct LoadBalancer {
@@ -159,9 +176,7 @@ impl LoadBalancer {
         let mut before = reported.clone();
         before.insert(me, self.work(now));
         let (mut after, mut plan) = (before.clone(), LoadPlan::new());
-        let may_move = |actor: &&HotActor| {
-            now >= self.stale_until && self.staying.get(&actor.name).is_none_or(|until| now >= *until)
-        };
+        let may_move = |actor: &&HotActor| now >= self.stale_until && !self.stays(actor, now);
         let mut actors: Vec<_> = survey.actors.iter().filter(may_move).collect();
         actors.sort_by_key(|actor| Reverse(actor.work));
         let mut room = MOVES_PER_ROUND_MAX;
@@ -178,6 +193,36 @@ impl LoadBalancer {
             (moves.offer.seen, moves.excess, room) = (reported.get(&to).copied().unwrap_or(0), excess, room - 1);
         }
         plan
+    }
+
+    fn stays(&self, actor: &HotActor, now: Time) -> bool {
+        self.staying.get(&actor.name).is_some_and(|until| now < *until)
+    }
+
+    /// Explains an empty plan. Returns `None` if this host is not busy, or is known to have about its share.
+    #[must_use]
+    pub fn obstacle(
+        &self,
+        me: NodeId,
+        survey: &LoadSurvey,
+        reported: &BTreeMap<NodeId, u64>,
+        now: Time,
+    ) -> Option<LoadObstacle> {
+        let mut work = reported.clone();
+        work.insert(me, self.work(now));
+        if now < self.stale_until {
+            Some(LoadObstacle::Measuring)
+        } else if self.work(now) < BUSY_WORK {
+            None
+        } else if survey.actors.is_empty() {
+            Some(LoadObstacle::NoMovableActor)
+        } else if survey.kinds.iter().all(|hosts| excess_of(me, hosts, &work) < Some(TRIGGER)) {
+            None
+        } else if survey.actors.iter().all(|actor| self.stays(actor, now)) {
+            Some(LoadObstacle::RecentlyMoved)
+        } else {
+            Some(LoadObstacle::NoGain)
+        }
     }
 
     /// Returns whether the plan of a periodic round is to be offered (LB-1).

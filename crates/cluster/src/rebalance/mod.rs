@@ -16,7 +16,7 @@ mod shares;
 mod tests;
 mod window;
 
-pub use load::{HotActor, LoadBalancer, LoadMoves, LoadPlan, LoadSurvey, WorkOffer};
+pub use load::{HotActor, LoadBalancer, LoadMoves, LoadObstacle, LoadPlan, LoadSurvey, WorkOffer};
 pub use shares::HostShare;
 
 use odeon_protocol::{NodeId, Serial, Time, erase::CollectTree};
@@ -54,6 +54,17 @@ pub struct Survey {
     pub kinds: Vec<Vec<HostShare>>,
     /// This host's movable actors.
     pub candidates: Vec<Candidate>,
+}
+
+impl Survey {
+    /// Counts the names as if the moves by load had been made, because they go first.
+    pub fn assume(&mut self, me: NodeId, plan: &LoadPlan) {
+        let count = |moves: &LoadMoves| moves.serials.len() as u64;
+        for host in self.kinds.iter_mut().flatten() {
+            let leaving = if host.node == me { plan.values().map(count).sum() } else { 0 };
+            host.names = host.names.saturating_sub(leaving) + plan.get(&host.node).map_or(0, count);
+        }
+    }
 }
 
 /// One host's part in rebalancing. See the module documentation.
@@ -141,15 +152,28 @@ impl Rebalancer {
             let Some((quotas, _)) = quotas.get(actor.kind).filter(|(_, most)| (moves.len() as u64) < *most) else {
                 continue;
             };
-            let is_avoided = |host: &NodeId| self.avoided.get(host).is_some_and(|(until, _)| now < *until);
             let room =
                 |(host, quota): (&NodeId, &u64)| (quota.saturating_sub(given.get(host).copied().unwrap_or(0)), *host);
-            if let Some((1.., host)) = quotas.iter().filter(|(host, _)| !is_avoided(host)).map(room).max() {
+            if let Some((1.., host)) = quotas.iter().filter(|(host, _)| !self.avoids(**host, now)).map(room).max() {
                 *given.entry(host).or_default() += 1;
                 moves.push((actor.serial, host));
             }
         }
         moves
+    }
+
+    /// Returns whether a host gets no actors at present (RB-4).
+    #[must_use]
+    pub fn avoids(&self, host: NodeId, now: Time) -> bool {
+        self.avoided.get(&host).is_some_and(|(until, _)| now < *until)
+    }
+
+    /// Returns a host that would get actors if it were not avoided, and how long it is still avoided.
+    #[must_use]
+    pub fn avoided_target(&self, me: NodeId, survey: &Survey, now: Time) -> Option<(NodeId, Duration)> {
+        let mut targets = survey.kinds.iter().flat_map(|hosts| shares::quotas(me, hosts).0.into_keys());
+        let host = targets.find(|host| self.avoids(*host, now))?;
+        Some((host, self.avoided.get(&host)?.0.since(now)))
     }
 
     /// Records that a host did not start an actor that it was offered.

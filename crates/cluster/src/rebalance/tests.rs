@@ -113,3 +113,21 @@ fn a_request_ends_unless_it_is_repeated_and_does_not_raise_the_rate() {
     rebalancer.end_request();
     assert!(!rebalancer.is_requested(at(2)));
 }
+
+#[test]
+fn an_avoided_host_is_named_as_the_cause_of_an_empty_plan() {
+    let (mut rebalancer, survey) = (Rebalancer::default(), survey(&hosts(&[20, 0]), 20));
+    assert_eq!(rebalancer.avoided_target(node(1), &survey, at(1)), None);
+    rebalancer.refused(node(2), at(1));
+    assert_eq!(rebalancer.plan(node(1), &survey, at(11)), []);
+    assert_eq!(rebalancer.avoided_target(node(1), &survey, at(11)), Some((node(2), Duration::from_secs(20))));
+    assert_eq!(rebalancer.avoided_target(node(1), &survey, at(31)), None);
+}
+
+#[test]
+fn moves_by_load_count_towards_the_shares_of_names() {
+    let mut survey = survey(&hosts(&[40, 0]), 40);
+    let moves = LoadMoves { serials: (100..115).map(Serial).collect(), ..LoadMoves::default() };
+    survey.assume(node(1), &LoadPlan::from([(node(2), moves)]));
+    assert_eq!(Rebalancer::default().plan(node(1), &survey, at(1)).len(), 5);
+}

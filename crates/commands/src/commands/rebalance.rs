@@ -7,7 +7,10 @@ use crate::{
     output,
 };
 use odeon_protocol::api::{PlannedMoves, RebalanceHost, request};
-use std::time::{Duration, Instant};
+use std::{
+    collections::BTreeMap,
+    time::{Duration, Instant},
+};
 use tokio::time::sleep;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
@@ -72,11 +75,14 @@ fn check_not_paused(hosts: &[RebalanceHost]) -> CommandOutcome {
 fn describe(hosts: &[RebalanceHost]) -> String {
     let mut lines: Vec<String> = hosts.iter().map(describe_host).collect();
     if remaining(hosts) == 0 {
-        lines.push(
-            "no moves are planned: the hosts are even enough, or their other actors cannot move. A host that is \
-                    unsteady or has a full disk gets no actors"
-                .to_owned(),
-        );
+        let is_even = hosts.iter().all(|host| host.obstacles.is_empty() && host.error.is_none());
+        let why = match is_even {
+            true => {
+                ", because the hosts that take actors are even enough. A host that often stalls or has a full disk takes none"
+            }
+            false => "",
+        };
+        lines.push(format!("no moves are planned{why}"));
     }
     lines.join("\n")
 }
@@ -89,11 +95,14 @@ fn describe_host(host: &RebalanceHost) -> String {
     let mut parts =
         vec![format!("{name}: holds {}", many(host.names, "global name")), format!("{} movable", host.movable)];
     parts.extend(host.work.map(|cores| format!("work {:.1} % of a core", cores * 100.0)));
-    parts.extend(host.moves.iter().map(|to| format!("{} to move to {}", to.count, to.to)));
+    let mut counts = BTreeMap::<&str, usize>::new();
+    host.moves.iter().for_each(|moves| *counts.entry(&moves.to).or_default() += moves.count);
+    parts.extend(counts.iter().map(|(to, count)| format!("{count} to move to {to}")));
     parts.extend(host.paused.iter().map(|why| format!("paused because {why}")));
     parts.extend((!host.automatic).then(|| "automatic rebalancing is off".to_owned()));
     let reasons = host.moves.iter().filter(|moves| !moves.reason.is_empty()).map(describe_reason);
-    [parts.join(", ")].into_iter().chain(reasons).collect::<Vec<_>>().join("\n")
+    let obstacles = host.obstacles.iter().map(|obstacle| format!("  {obstacle}"));
+    [parts.join(", ")].into_iter().chain(reasons).chain(obstacles).collect::<Vec<_>>().join("\n")
 }
 
 fn describe_reason(PlannedMoves { to, count, reason, actors }: &PlannedMoves) -> String {
@@ -103,4 +112,20 @@ fn describe_reason(PlannedMoves { to, count, reason, actors }: &PlannedMoves) ->
         line += &format!(": {}{}", shown.join(", "), if actors.len() > NAMES_SHOWN { ", …" } else { "" });
     }
     line
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_target_is_summarized_once_and_an_obstacle_replaces_the_claim_that_hosts_are_even() {
+        let moves = |count| PlannedMoves { to: "h2".to_owned(), count, ..PlannedMoves::default() };
+        let host = RebalanceHost { host: "h1".to_owned(), automatic: true, ..RebalanceHost::default() };
+        let busy = RebalanceHost { moves: vec![moves(2), moves(3)], ..host.clone() };
+        assert!(describe(&[busy]).ends_with("0 movable, 5 to move to h2"));
+        let stuck = RebalanceHost { obstacles: vec!["its work stays".to_owned()], ..host.clone() };
+        assert!(describe(&[stuck]).ends_with("\n  its work stays\nno moves are planned"));
+        assert!(describe(&[host]).contains("even enough"));
+    }
 }

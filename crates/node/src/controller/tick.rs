@@ -2,6 +2,7 @@
 
 use super::{Controller, reports::OwnHost};
 use odeon_cluster::{Liveness, Load, names::NameEvent};
+use odeon_protocol::Time;
 
 impl Controller {
     pub(super) fn on_tick(&mut self) {
@@ -42,6 +43,7 @@ impl Controller {
         self.parts.metrics.hosts_up.set(up as u64);
         self.parts.metrics.missing_links.set(self.parts.convention.missing_links().len() as u64);
         self.placer.keep_only(&hosts);
+        self.rebalancing.even_until = Time::ZERO;
         self.watchers.log_liveness_changes(&hosts);
         self.dead_letters.reconcile();
         if !self.stopping {

@@ -93,6 +93,8 @@ pub struct RebalanceHost {
     pub work: Option<f64>,
     /// The moves that it plans.
     pub moves: Vec<PlannedMoves>,
+    /// Why it plans no moves although it is busy, or has too many names. Each entry is a sentence.
+    pub obstacles: Vec<String>,
     /// The moves that are in flight.
     pub moving: usize,
     /// Whether it rebalances by itself.

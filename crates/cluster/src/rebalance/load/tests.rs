@@ -185,3 +185,23 @@ fn an_arrival_is_kept_from_name_balancing_while_it_is_hot() {
     cluster.run(20);
     assert!(!cluster.balancers[1].has_placed(&name));
 }
+
+#[test]
+fn a_busy_host_explains_an_empty_plan() {
+    let mut cluster = Cluster::new(&[2, 2], vec![(0, 400_000)]);
+    assert_eq!(cluster.run(10), []);
+    let (hosts, now, balancer) = (cluster.hosts, at(cluster.second), &mut cluster.balancers[0]);
+    let actor = HotActor { serial: Serial(0), name: "t/0".into(), kind: 0, work: 400_000 };
+    let survey = LoadSurvey { kinds: vec![hosts], actors: vec![actor] };
+    let obstacle = |balancer: &LoadBalancer, survey: &LoadSurvey, other_work| {
+        balancer.obstacle(node(1), survey, &BTreeMap::from([(node(2), other_work)]), now)
+    };
+    assert_eq!(obstacle(&LoadBalancer::default(), &survey, 0), None);
+    assert_eq!(obstacle(balancer, &survey, 400_000), None);
+    assert_eq!(obstacle(balancer, &survey, 0), Some(LoadObstacle::NoGain));
+    assert_eq!(obstacle(balancer, &LoadSurvey::default(), 0), Some(LoadObstacle::NoMovableActor));
+    balancer.accepted(&WorkOffer { names: vec!["t/0".into()], ..WorkOffer::default() }, now);
+    assert_eq!(obstacle(balancer, &survey, 0), Some(LoadObstacle::RecentlyMoved));
+    balancer.begin(now);
+    assert_eq!(obstacle(balancer, &survey, 0), Some(LoadObstacle::Measuring));
+}

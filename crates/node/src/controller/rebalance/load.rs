@@ -3,7 +3,7 @@
 use super::{ActorKinds, Controller, eligible, free_record};
 use crate::host_query::HostQuery;
 use futures_util::future::join_all;
-use odeon_cluster::rebalance::{HotActor, LoadMoves, LoadPlan, LoadSurvey};
+use odeon_cluster::rebalance::{HotActor, LoadMoves, LoadObstacle, LoadPlan, LoadSurvey};
 use odeon_convention::ConventionHandle;
 use odeon_protocol::{NodeId, api::PlannedMoves, erase::CollectTree, level::QUERIES_LEVEL, peer::HostOrder};
 use odeon_sys::clock::now;
@@ -37,7 +37,7 @@ impl Controller {
     pub(in crate::controller) fn balance_load_if_due(&mut self) {
         let name_of = |serial| self.records.get(&serial)?.name.clone();
         if self.rebalancing.load.is_round_due(now(), &name_of) && self.parts.config.rebalances {
-            self.plan_by_load(|controller, plan| {
+            self.plan_by_load(|controller, plan, _| {
                 if controller.rebalancing.load.confirms(&plan) {
                     controller.offer_work(plan);
                 }
@@ -45,8 +45,8 @@ impl Controller {
         }
     }
 
-    /// Asks other hosts for their work, and calls `then` with the plan.
-    pub(super) fn plan_by_load(&self, then: impl FnOnce(&mut Self, LoadPlan) + Send + 'static) {
+    /// Asks other hosts for their work, and calls `then` with the plan, and with the obstacle if the plan is empty.
+    pub(super) fn plan_by_load(&self, then: impl FnOnce(&mut Self, LoadPlan, Option<LoadObstacle>) + Send + 'static) {
         let Self { parts, records, evacuation, rebalancing, .. } = self;
         let (hosts, mut kinds) = (self.hosts(), ActorKinds::default());
         let hot_actor = |(serial, work)| {
@@ -62,11 +62,14 @@ impl Controller {
             let work = ask::<u64>(parts.convention.clone(), host, HostQuery::Work);
             async move { Some((host, work.await?)) }
         };
-        let answers = join_all(rebalancing.load.hosts_to_ask(me, &survey).into_iter().map(work_of));
+        let others = rebalancing.load.hosts_to_ask(me, &survey).into_iter();
+        let answers = join_all(others.filter(|host| !rebalancing.decisions.avoids(*host, now())).map(work_of));
         self.begin(answers, move |controller, answers| {
             let reported: BTreeMap<_, _> = answers.into_iter().flatten().collect_tree();
-            let plan = controller.rebalancing.load.plan(me, &survey, &reported, now());
-            then(controller, plan);
+            let load = &controller.rebalancing.load;
+            let plan = load.plan(me, &survey, &reported, now());
+            let obstacle = load.obstacle(me, &survey, &reported, now()).filter(|_| plan.is_empty());
+            then(controller, plan, obstacle);
         });
     }
 
@@ -78,7 +81,9 @@ impl Controller {
         self.rebalancing.load.begin(now());
         for (to, moves) in plan {
             let answer = ask(self.parts.convention.clone(), to, HostQuery::TakeWork(moves.offer.clone()));
+            self.rebalancing.offered += moves.serials.len();
             self.begin(answer, move |controller, is_accepted| {
+                controller.rebalancing.offered -= moves.serials.len();
                 if is_accepted == Some(true) && controller.rebalancing_pause().is_none() {
                     controller.rebalancing.load.accepted(&moves.offer, now());
                     let reason = describe(&controller.parts.convention, to, &moves).reason;

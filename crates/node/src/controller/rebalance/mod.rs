@@ -14,12 +14,12 @@ use odeon_cluster::{
     HostView, Liveness,
     evacuation::{Evacuation, MoveKind, MovePlan, Moves},
     placement::PlacementQuery,
-    rebalance::{Candidate, HostShare, LoadBalancer, LoadPlan, Rebalancer, Survey, has_surplus},
+    rebalance::{Candidate, HostShare, LoadBalancer, LoadObstacle, LoadPlan, Rebalancer, Survey, has_surplus},
     tiers::Deactivated,
 };
 use odeon_convention::ConventionHandle;
 use odeon_protocol::{
-    NodeId, Serial,
+    NodeId, Serial, Time,
     api::{PlannedMoves, RebalanceHost},
     control::{FromAgent, ToAgent},
     limits::{MOVABLE_LISTED_MAX, MOVE_WAIT},
@@ -32,6 +32,8 @@ use tracing::info;
 
 /// The actors of a worker that does not list them within this time stay where they are.
 const SURVEY_TIMEOUT: Duration = Duration::from_millis(900);
+/// How long an even distribution is not checked again in an unchanged cluster. Each check lists all hosts.
+const EVEN_FOR: Duration = Duration::from_secs(5);
 const TOO_MANY_NAMES: &str = "it has more than its share of the global names";
 
 /// This host's rebalancing.
@@ -40,6 +42,10 @@ pub(super) struct Rebalancing {
     pub(super) decisions: Rebalancer,
     pub(super) load: LoadBalancer,
     pub(super) questions: WorkerQuestions,
+    /// Until this time, or until the cluster changes, this host is taken to have no surplus of names.
+    pub(super) even_until: Time,
+    /// The number of hot actors whose targets have not answered the offer yet.
+    offered: usize,
 }
 
 /// Returns the hosts that can run a type under a requirement now.
@@ -131,8 +137,7 @@ impl Controller {
         if !is_wanted || self.evacuation.moves.awaited() > 0 {
             return;
         }
-        let has_surplus =
-            self.rebalancing_pause().is_none() && is_uneven(&self.parts.convention, &self.hosts(), &self.processes);
+        let has_surplus = self.rebalancing_pause().is_none() && self.has_surplus();
         if !self.rebalancing.decisions.is_round_due(has_surplus, now()) {
             return;
         }
@@ -144,6 +149,15 @@ impl Controller {
             let moves = controller.rebalancing.decisions.round(controller.here.node, &survey, now());
             by_host(moves).into_iter().for_each(|(to, serials)| controller.rebalance_to(to, serials, TOO_MANY_NAMES));
         });
+    }
+
+    fn has_surplus(&mut self) -> bool {
+        if now() < self.rebalancing.even_until {
+            return false;
+        }
+        let is_uneven = is_uneven(&self.parts.convention, &self.hosts(), &self.processes);
+        self.rebalancing.even_until = if is_uneven { Time::ZERO } else { now() + EVEN_FOR };
+        is_uneven
     }
 
     fn rebalancing_pause(&self) -> Option<&'static str> {
@@ -199,17 +213,26 @@ impl Controller {
     /// Replies with the moves that this host would still make.
     pub(super) fn report_rebalancing(&self, begins: bool, reply: AdminReply) {
         self.take_survey(move |controller, survey| {
-            controller.plan_by_load(move |controller, by_load| {
-                reply(Ok(json!(controller.take_request(begins, survey, by_load))));
+            controller.plan_by_load(move |controller, by_load, obstacle| {
+                reply(Ok(json!(controller.take_request(begins, survey, by_load, obstacle))));
             });
         });
     }
 
-    fn take_request(&mut self, begins: bool, mut survey: Survey, by_load: LoadPlan) -> RebalanceHost {
+    fn take_request(
+        &mut self,
+        begins: bool,
+        mut survey: Survey,
+        by_load: LoadPlan,
+        obstacle: Option<LoadObstacle>,
+    ) -> RebalanceHost {
         let (convention, movable) = (self.parts.convention.clone(), survey.candidates.len());
         self.leave_out_hot_actors(&mut survey);
+        survey.assume(self.here.node, &by_load);
         let by_names = by_host(self.rebalancing.decisions.plan(self.here.node, &survey, now()));
+        let mut obstacles = Vec::from_iter(obstacle.map(|obstacle| obstacle.to_string()));
         if by_names.is_empty() {
+            obstacles.extend(self.obstacle_for_names(&survey).filter(|_| by_load.is_empty()));
             self.rebalancing.decisions.end_request();
         } else if begins {
             self.rebalancing.decisions.request(now());
@@ -228,11 +251,23 @@ impl Controller {
             movable,
             work: Some((self.rebalancing.load.work(now()) / 1000) as f64 / 1000.0),
             moves,
-            moving: self.evacuation.moves.awaited(),
+            obstacles,
+            moving: self.evacuation.moves.awaited() + self.rebalancing.offered,
             automatic: self.parts.config.rebalances,
             paused: self.rebalancing_pause().map(str::to_owned),
             ..RebalanceHost::default()
         }
+    }
+
+    /// Explains why this host gives no actors away, if it has too many names.
+    fn obstacle_for_names(&self, survey: &Survey) -> Option<String> {
+        let convention = &self.parts.convention;
+        if let Some((host, time)) = self.rebalancing.decisions.avoided_target(self.here.node, survey, now()) {
+            let (host, seconds) = (convention.host_name(host), time.as_secs() + 1);
+            return Some(format!("{host} gets no actors for another {seconds} s, because a move to it has failed"));
+        }
+        let is_stuck = self.evacuation.moves.pending() == 0 && is_uneven(convention, &self.hosts(), &self.processes);
+        is_stuck.then(|| format!("{TOO_MANY_NAMES}, but its other actors cannot move"))
     }
 }
 
@@ -246,7 +281,6 @@ fn by_host(moves: Vec<(Serial, NodeId)>) -> BTreeMap<NodeId, Vec<Serial>> {
 mod tests {
     use super::*;
     use crate::controller::processes::testing::record;
-    use odeon_protocol::Time;
 
     #[test]
     fn a_survey_lists_each_free_actor_once_and_the_deactivated_ones_first() {
