@@ -4,7 +4,7 @@
 //! facts is announced to all connected peers immediately, and peers that are behind then fetch it. The others learn of it from their
 //! exchanges. Changes of load are announced only in small clusters.
 
-use crate::{health::missing, shared::ConventionCore};
+use crate::{health::missing::LinkCheck, shared::ConventionCore};
 use odeon_cluster::{
     anti_entropy::{FactsDelta, Hint},
     gossip::Datagram,
@@ -37,7 +37,7 @@ const ANNOUNCE_DELAY: Duration = Duration::from_millis(20);
 
 /// Announces local changes and pulls facts from random peers, until the agent stops.
 pub(crate) async fn spread(shared: Arc<ConventionCore>) {
-    let facts = shared.peers.facts();
+    let (facts, mut links) = (shared.peers.facts(), LinkCheck::default());
     let mut next = Instant::now() + EXCHANGE_INTERVAL;
     loop {
         tokio::select! {
@@ -49,7 +49,7 @@ pub(crate) async fn spread(shared: Arc<ConventionCore>) {
             () = sleep_until(next) => {
                 next = Instant::now() + EXCHANGE_INTERVAL;
                 refresh_members(&shared);
-                missing::look(&shared);
+                links.run(&shared);
                 let peers = shared.peers.connected();
                 if !peers.is_empty() {
                     let (node, _) = peers[random() as usize % peers.len()];

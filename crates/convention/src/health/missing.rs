@@ -2,7 +2,10 @@
 //!
 //! Each host lists the hosts that it cannot reach among its facts, so every host knows all such pairs.
 
-use crate::{health::status, shared::ConventionCore};
+use crate::{
+    health::status::{self, ClusterStamp},
+    shared::ConventionCore,
+};
 use odeon_cluster::{HostView, Liveness};
 pub use odeon_protocol::api::MissingLink;
 use odeon_protocol::{NodeId, erase::CollectTree};
@@ -12,11 +15,24 @@ use tokio::time::Instant;
 /// Dials must fail for this long before they are reported, because short failures are normal when hosts start and stop.
 const FAILING_FOR: Duration = Duration::from_secs(5);
 
-/// Publishes the hosts that this host cannot reach, updates the missing links of the whole cluster, and logs the changes.
-pub(crate) fn look(shared: &ConventionCore) {
+/// The inputs of the last check. They are compared first, because listing all hosts is expensive in a large cluster.
+#[derive(Default)]
+pub(crate) struct LinkCheck(Option<(ClusterStamp, Vec<NodeId>)>);
+
+impl LinkCheck {
+    /// Publishes the hosts that this host cannot reach, updates the missing links of the whole cluster, and logs the changes.
+    pub(crate) fn run(&mut self, shared: &ConventionCore) {
+        let inputs = (status::stamp(shared), shared.peers.failing_for(FAILING_FOR));
+        if self.0.as_ref() != Some(&inputs) {
+            update(shared, &self.0.insert(inputs).1);
+        }
+    }
+}
+
+fn update(shared: &ConventionCore, failing: &[NodeId]) {
     let hosts = status::hosts(shared);
     let is_there = |host: &&HostView| !host.dead && matches!(host.liveness, Liveness::Up | Liveness::Suspect);
-    let fails = |host: &&HostView| shared.peers.failing(host.node).is_some_and(|of| of.since.elapsed() >= FAILING_FOR);
+    let fails = |host: &&HostView| failing.contains(&host.node);
     let others = || hosts.iter().filter(|host| host.node != shared.me).filter(is_there);
     let unreached: BTreeSet<NodeId> = others().filter(fails).map(|host| host.node).collect_tree();
     let there: BTreeSet<NodeId> = others().map(|host| host.node).chain([shared.me]).collect_tree();

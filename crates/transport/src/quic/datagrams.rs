@@ -1,7 +1,7 @@
 //! Sends and receives datagrams on an endpoint's socket. It works like quinn's implementation, but saves one system call for each packet
 //! that arrives alone.
 
-use super::yielding;
+use super::{settings::PACKET_BYTES_MAX, yielding};
 use quinn::{
     AsyncUdpSocket, UdpPoller,
     udp::{BATCH_SIZE, RecvMeta, Transmit, UdpSocketState},
@@ -15,6 +15,9 @@ use std::{
     task::{Context, Poll, ready},
 };
 use tokio::{io::Interest, net::UdpSocket};
+
+/// The most bytes that one receive returns for one sender, which is the limit of a UDP datagram.
+const JOINED_BYTES_MAX: usize = 64 << 10;
 
 /// See the module documentation.
 #[derive(Debug)]
@@ -70,7 +73,8 @@ impl AsyncUdpSocket for DatagramSocket {
     }
 
     fn max_receive_segments(&self) -> usize {
-        self.state.gro_segments()
+        // Quinn multiplies this by the largest packet to size each of its 32 buffers, but the kernel never joins more than 64 KiB.
+        self.state.gro_segments().min(JOINED_BYTES_MAX.div_ceil(PACKET_BYTES_MAX.into()))
     }
 
     fn may_fragment(&self) -> bool {

@@ -329,6 +329,14 @@ impl PeerConnections {
         failing.filter(|_| way.open().is_none())
     }
 
+    /// Returns the peers that are not connected, and whose dials have been failing for at least this long.
+    pub(crate) fn failing_for(&self, time: Duration) -> Vec<NodeId> {
+        let ways = self.controls.lock();
+        let has_failed =
+            |way: &PeerConnection| way.failing.lock().as_ref().is_some_and(|of| of.since.elapsed() >= time);
+        ways.iter().filter(|(_, way)| has_failed(way) && way.open().is_none()).map(|(node, _)| *node).collect()
+    }
+
     /// Returns whether a peer has refused this agent and is not connected.
     pub(crate) fn is_refused_by(&self, node: NodeId) -> bool {
         let way = self.way(node);
