@@ -8,6 +8,7 @@ mod elf;
 mod error;
 mod fetches;
 mod platform;
+mod sources;
 mod unpacked;
 
 pub(crate) use elf::interpreter;
@@ -26,6 +27,7 @@ use odeon_protocol::{
 };
 use odeon_sys::clock::random;
 use platform::Platform;
+use sources::BuildSources;
 use std::{
     fs::{self, File},
     io::{self, Read, Seek, SeekFrom, Write},
@@ -138,14 +140,18 @@ impl BuildStore {
         hosts.retain(|host| host.node != convention.me() && host.liveness != Liveness::Down);
         // Shuffle, so that hosts do not all fetch from the same source.
         hosts.sort_by_cached_key(|_| random());
+        let mut sources = BuildSources::new(hosts.iter().map(|host| host.node).collect());
         loop {
             if let Ok((found, platform)) = self.on_disk(move |store| examine(&store.path(build))).await
                 && found == build
             {
                 return Ok(platform);
             }
-            let host = hosts.pop().ok_or(BuildError::NotFound(build))?;
-            self.fetch_from(convention, host.node, build, fetched).await?;
+            let (host, pause) = sources.next().ok_or(BuildError::NotFound(build))?;
+            if !pause.is_zero() {
+                tokio::time::sleep(pause).await;
+            }
+            self.fetch_from(convention, host, build, fetched).await?;
         }
     }
 
