@@ -199,7 +199,7 @@ impl LoadBalancer {
         self.staying.get(&actor.name).is_some_and(|until| now < *until)
     }
 
-    /// Explains an empty plan. Returns `None` if this host is not busy, or is known to have about its share.
+    /// Explains an empty plan. Returns `None` if this host is not busy, or has about its share among the hosts that have reported.
     #[must_use]
     pub fn obstacle(
         &self,

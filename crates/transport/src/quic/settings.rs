@@ -23,7 +23,7 @@ const QUIET_KEEP_ALIVE: Duration = Duration::from_secs(25);
 const QUIET_IDLE: Duration = Duration::from_secs(60);
 
 /// The peer may leave this many packets unacknowledged for its acknowledgement delay. The acknowledgement then usually travels with a
-/// reply, instead of in a packet of its own. More would make a sender wait for that delay when losses have shrunk its window.
+/// reply, instead of in a packet of its own. More could make a sender wait for that delay when losses have shrunk its window.
 const UNACKNOWLEDGED_PACKETS: VarInt = VarInt::from_u32(3);
 
 /// The largest UDP payload that a connection tries. A connection starts with 1,200 bytes, and then probes the path's MTU. One system call
