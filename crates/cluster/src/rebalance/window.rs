@@ -44,13 +44,31 @@ impl WorkWindow {
 
     /// Returns the movable actors with enough work.
     pub(super) fn hot_actors(&self, now: Time) -> BTreeMap<Serial, u64> {
-        let mut seconds = BTreeMap::<Serial, Vec<u64>>::new();
-        for (serial, micros) in self.workers(now).flatten().flat_map(|work| &work.actors) {
-            seconds.entry(*serial).or_default().push(*micros);
-        }
-        let actors = seconds.into_iter().map(|(serial, seconds)| (serial, sustained(seconds)));
-        actors.filter(|(_, work)| *work >= HOT_WORK_MIN).collect_tree()
+        self.workers(now).flat_map(|reports| hot_actors_of(&Vec::from_iter(reports))).collect_tree()
     }
+}
+
+/// Returns the hot actors of one worker.
+///
+/// One actor's reports vary more than their sum, so the actors' own levels can add up to much less than the level of the sum. A host
+/// would then give away too many of them. Their figures are therefore scaled to add up to that level.
+fn hot_actors_of(reports: &[&Work]) -> BTreeMap<Serial, u64> {
+    let mut seconds = BTreeMap::<Serial, Vec<u64>>::new();
+    for (serial, micros) in reports.iter().flat_map(|work| &work.actors) {
+        seconds.entry(*serial).or_default().push(*micros);
+    }
+    let levels = seconds.into_iter().map(|(serial, seconds)| (serial, sustained(seconds)));
+    let mut hot: BTreeMap<_, _> = levels.filter(|(_, work)| *work >= HOT_WORK_MIN).collect_tree();
+    let of_hot = |work: &&Work| {
+        let micros = work.actors.iter().filter(|(serial, _)| hot.contains_key(serial)).map(|(_, micros)| *micros);
+        micros.fold(0, u64::saturating_add)
+    };
+    let together = sustained(reports.iter().map(of_hot).collect());
+    let apart: u128 = hot.values().map(|work| u128::from(*work)).sum();
+    for work in hot.values_mut() {
+        *work = u64::try_from(u128::from(*work) * u128::from(together) / apart).unwrap_or(together);
+    }
+    hot
 }
 
 #[cfg(test)]

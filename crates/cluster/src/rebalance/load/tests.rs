@@ -101,6 +101,19 @@ fn twenty_hot_actors_spread_over_three_hosts_and_then_stay() {
 }
 
 #[test]
+fn a_host_keeps_its_share_even_if_it_plans_from_few_and_noisy_reports() {
+    for (seed, seconds) in (0..20).flat_map(|seed| (5..=10).map(move |seconds| (seed, seconds))) {
+        let mut cluster = Cluster { seed, noise: 70, ..Cluster::new(&[2; 3], vec![(0, 5000); 20]) };
+        for second in 1..=seconds {
+            cluster.second = second;
+            cluster.report();
+        }
+        let moves: usize = cluster.plan(0).values().map(|moves| moves.serials.len()).sum();
+        assert!((9..=14).contains(&moves), "seed {seed}: {moves} moves after {seconds} s");
+    }
+}
+
+#[test]
 fn any_cluster_comes_to_rest_without_raising_the_highest_load() {
     for seed in 0..30_u64 {
         let random = |index: u64, below: u64| mix(seed << 16 | index) % below;
