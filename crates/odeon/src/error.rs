@@ -51,7 +51,7 @@ pub enum Error {
         /// Whether the handler may have run.
         may_have_run: bool,
     },
-    /// The actor's host is currently unreachable, but it may reconnect.
+    /// The actor's host or the local agent is currently unreachable, or the state folder of a standalone program cannot be written.
     Unreachable {
         /// Identifies the actor or host.
         text: String,
@@ -335,7 +335,7 @@ impl Error {
             Self::ActorStopped { .. } => ("actor_stopped", "the actor stopped"),
             Self::WorkerLost { .. } => ("worker_lost", "the worker process exited"),
             Self::HostLost { .. } => ("host_lost", "the host was lost"),
-            Self::Unreachable { .. } => ("unreachable", "the host is unreachable"),
+            Self::Unreachable { .. } => ("unreachable", "currently unavailable"),
             Self::Deadline { .. } => ("deadline", "timed out"),
             Self::Fenced { .. } => ("fenced", "a newer instance exists"),
             Self::Full(_) => ("full", "the mailbox is full"),
