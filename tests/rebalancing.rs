@@ -2,10 +2,14 @@
 
 use crate::{
     boards::{self, Game, host, names_on},
-    harness::{Convention, executable, wait_for, wait_within},
+    harness::{Convention, executable, signal, wait_for, wait_within},
 };
+use rustix::process::Signal;
 use serde_json::{Value, json};
-use std::time::{Duration, Instant};
+use std::{
+    thread::park_timeout,
+    time::{Duration, Instant},
+};
 
 #[test]
 fn an_operator_rebalances_hosts_that_do_not_do_it_by_themselves() {
@@ -32,6 +36,30 @@ fn an_operator_rebalances_hosts_that_do_not_do_it_by_themselves() {
     assert!(moved.all(|name| name["name"].as_str().unwrap().starts_with("probe.board/")), "{names}");
     (0..10).for_each(|key| assert_eq!(first.ask(&format!("probe.board/{key}"), "Show", "{}"), 1));
     assert!(second.odeon(&["rebalance"]).out.contains("no moves are planned"));
+}
+
+#[test]
+fn a_host_that_stalls_is_named_as_left_out_and_gets_its_share_afterwards() {
+    let worker = boards::worker(1);
+    let args = ["--worker", &worker, "--rebalance", "off"];
+    let mut convention = Convention::start(1, &args);
+    (0..20).for_each(|key| drop(boards::score(&convention.agents[0], &format!("probe.board/{key}"), 0)));
+    let token = convention.token("member");
+    convention.spawn(&token, &args).ready();
+    let (first, second) = (&convention.agents[0], &convention.agents[1]);
+    let plan = || first.json(&["rebalance", "--dry-run"])[0].take();
+    wait_for("a plan", || (plan()["moves"][0]["count"] == 10).then_some(()));
+
+    let stalled = wait_for("an empty plan", || {
+        signal(second.pid(), Signal::STOP);
+        park_timeout(Duration::from_millis(1500));
+        signal(second.pid(), Signal::CONT);
+        Some(plan()).filter(|plan| plan["moves"][0].is_null())
+    });
+    let reason = format!("{} is left out for now, because it ", second.name);
+    assert!(stalled["obstacles"][0].as_str().is_some_and(|line| line.starts_with(&reason)), "{stalled}");
+
+    wait_for("the host to get its share", || (first.json(&["rebalance"])[1]["names"] == 10).then_some(()));
 }
 
 #[test]
@@ -73,7 +101,14 @@ fn a_fourth_host_that_joins_under_load_gets_its_share() {
     let share = wait_within(Duration::from_secs(60), "the moves to end", || {
         game.await_progress(&convention);
         let hosts = host(&convention).json(&["rebalance", "--dry-run"]);
-        let is_done = hosts.as_array()?.iter().all(|host| host["moves"][0].is_null() && host["moving"] == 0);
+        // A plan is also empty while the new host is left out, for example for 15 s after it has missed two probes.
+        let is_even = |host: &Value| {
+            let is_waiting =
+                |line: &Value| line.as_str().is_some_and(|line| line.contains("left out") || line.contains("in time"));
+            let is_held_up = host["obstacles"].as_array().is_some_and(|lines| lines.iter().any(is_waiting));
+            host["moves"][0].is_null() && host["moving"] == 0 && host["error"].is_null() && !is_held_up
+        };
+        let is_done = hosts.as_array()?.iter().all(is_even);
         hosts[4]["names"].as_u64().filter(|names| is_done && *names > 0)
     });
     println!("the new host had {share} of {BOARDS} actors after {:?}", began.elapsed());

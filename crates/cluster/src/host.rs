@@ -44,14 +44,6 @@ pub struct HostView {
     pub load_version: u64,
 }
 
-impl HostView {
-    /// Returns whether new actors go to other hosts if they can, and rebalancing leaves this one out.
-    #[must_use]
-    pub const fn is_avoided(&self) -> bool {
-        self.is_unsteady || self.is_disk_full
-    }
-}
-
 /// Whether a host seems alive. This is only a hint, and never causes anything to be freed, moved or evicted.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub enum Liveness {

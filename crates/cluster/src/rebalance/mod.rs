@@ -10,15 +10,18 @@
 //! - **RB-3.** Deactivated actors go first, and then those with the fewest messages since the previous round.
 //! - **RB-4.** A host on which an actor failed to start gets no more for a while.
 
+mod exclusion;
 mod load;
 mod shares;
 #[cfg(test)]
 mod tests;
 mod window;
 
+pub use exclusion::Exclusion;
 pub use load::{HotActor, LoadBalancer, LoadMoves, LoadObstacle, LoadPlan, LoadSurvey, WorkOffer};
 pub use shares::HostShare;
 
+use crate::HostView;
 use odeon_protocol::{NodeId, Serial, Time, erase::CollectTree};
 use std::{collections::BTreeMap, time::Duration};
 
@@ -54,6 +57,8 @@ pub struct Survey {
     pub kinds: Vec<Vec<HostShare>>,
     /// This host's movable actors.
     pub candidates: Vec<Candidate>,
+    /// Whether the actors of a worker are missing, because it has not listed them in time.
+    pub is_partial: bool,
 }
 
 impl Survey {
@@ -168,12 +173,12 @@ impl Rebalancer {
         self.avoided.get(&host).is_some_and(|(until, _)| now < *until)
     }
 
-    /// Returns a host that would get actors if it were not avoided, and how long it is still avoided.
+    /// Returns why a host that could run this host's actors gets none at present.
     #[must_use]
-    pub fn avoided_target(&self, me: NodeId, survey: &Survey, now: Time) -> Option<(NodeId, Duration)> {
-        let mut targets = survey.kinds.iter().flat_map(|hosts| shares::quotas(me, hosts).0.into_keys());
-        let host = targets.find(|host| self.avoids(*host, now))?;
-        Some((host, self.avoided.get(&host)?.0.since(now)))
+    pub fn exclusion(&self, host: &HostView, now: Time) -> Option<Exclusion> {
+        let avoided = self.avoided.get(&host.node).filter(|(until, _)| now < *until);
+        let failed = avoided.map(|(until, _)| Exclusion::FailedMove { seconds: until.since(now).as_secs() + 1 });
+        Exclusion::of(host).or(failed)
     }
 
     /// Records that a host did not start an actor that it was offered.

@@ -8,7 +8,7 @@ fn hosts(names: &[u64]) -> Vec<HostShare> {
 /// A survey in which every actor can move to every host.
 fn survey(hosts: &[HostShare], count: u64) -> Survey {
     let candidates = (0..count).map(|serial| Candidate { serial: Serial(serial), kind: 0, handled: Some(0) });
-    Survey { kinds: vec![hosts.to_vec()], candidates: candidates.collect() }
+    Survey { kinds: vec![hosts.to_vec()], candidates: candidates.collect(), is_partial: false }
 }
 
 fn at(seconds: u64) -> Time {
@@ -115,13 +115,22 @@ fn a_request_ends_unless_it_is_repeated_and_does_not_raise_the_rate() {
 }
 
 #[test]
-fn an_avoided_host_is_named_as_the_cause_of_an_empty_plan() {
+fn every_host_that_gets_no_actors_has_a_reason() {
     let (mut rebalancer, survey) = (Rebalancer::default(), survey(&hosts(&[20, 0]), 20));
-    assert_eq!(rebalancer.avoided_target(node(1), &survey, at(1)), None);
+    let up = HostView { node: node(2), liveness: crate::Liveness::Up, ..HostView::default() };
+    let cases = [
+        (HostView { liveness: crate::Liveness::Suspect, ..up.clone() }, Exclusion::Unresponsive),
+        (HostView { is_unsteady: true, ..up.clone() }, Exclusion::Unsteady),
+        (HostView { is_disk_full: true, is_unsteady: true, ..up.clone() }, Exclusion::DiskFull),
+    ];
+    for (host, expected) in cases {
+        assert_eq!(rebalancer.exclusion(&host, at(1)), Some(expected));
+    }
+    assert_eq!(rebalancer.exclusion(&up, at(1)), None);
     rebalancer.refused(node(2), at(1));
     assert_eq!(rebalancer.plan(node(1), &survey, at(11)), []);
-    assert_eq!(rebalancer.avoided_target(node(1), &survey, at(11)), Some((node(2), Duration::from_secs(20))));
-    assert_eq!(rebalancer.avoided_target(node(1), &survey, at(31)), None);
+    assert_eq!(rebalancer.exclusion(&up, at(11)), Some(Exclusion::FailedMove { seconds: 21 }));
+    assert_eq!(rebalancer.exclusion(&up, at(31)), None);
 }
 
 #[test]

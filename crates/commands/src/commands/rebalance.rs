@@ -76,12 +76,7 @@ fn describe(hosts: &[RebalanceHost]) -> String {
     let mut lines: Vec<String> = hosts.iter().map(describe_host).collect();
     if remaining(hosts) == 0 {
         let is_even = hosts.iter().all(|host| host.obstacles.is_empty() && host.error.is_none());
-        let why = match is_even {
-            true => {
-                ", because the hosts that take actors are even enough. A host that often stalls or has a full disk takes none"
-            }
-            false => "",
-        };
+        let why = if is_even { ", because the hosts are even enough" } else { "" };
         lines.push(format!("no moves are planned{why}"));
     }
     lines.join("\n")

@@ -9,11 +9,23 @@ use odeon_protocol::{NodeId, api::PlannedMoves, erase::CollectTree, level::QUERI
 use odeon_sys::clock::now;
 use serde::de::DeserializeOwned;
 use serde_json::json;
-use std::{collections::BTreeMap, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    time::Duration,
+};
 use tokio::time::timeout;
 
 /// A host that takes longer to answer gets no actors in this round.
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The result of comparing this host's work with that of others.
+pub(super) struct LoadFindings {
+    pub(super) plan: LoadPlan,
+    /// Why the plan is empty, if this host has too much work.
+    pub(super) obstacle: Option<LoadObstacle>,
+    /// The hosts that were asked in vain, and which the comparison therefore lacks.
+    pub(super) unanswered: BTreeSet<NodeId>,
+}
 
 /// Returns `None` if the host does not answer, or is too old to know the query.
 async fn ask<T: DeserializeOwned>(convention: ConventionHandle, host: NodeId, query: HostQuery) -> Option<T> {
@@ -37,7 +49,7 @@ impl Controller {
     pub(in crate::controller) fn balance_load_if_due(&mut self) {
         let name_of = |serial| self.records.get(&serial)?.name.clone();
         if self.rebalancing.load.is_round_due(now(), &name_of) && self.parts.config.rebalances {
-            self.plan_by_load(|controller, plan, _| {
+            self.plan_by_load(|controller, LoadFindings { plan, .. }| {
                 if controller.rebalancing.load.confirms(&plan) {
                     controller.offer_work(plan);
                 }
@@ -45,8 +57,8 @@ impl Controller {
         }
     }
 
-    /// Asks other hosts for their work, and calls `then` with the plan, and with the obstacle if the plan is empty.
-    pub(super) fn plan_by_load(&self, then: impl FnOnce(&mut Self, LoadPlan, Option<LoadObstacle>) + Send + 'static) {
+    /// Asks other hosts for their work, and calls `then` with the findings.
+    pub(super) fn plan_by_load(&self, then: impl FnOnce(&mut Self, LoadFindings) + Send + 'static) {
         let Self { parts, records, evacuation, rebalancing, .. } = self;
         let (hosts, mut kinds) = (self.hosts(), ActorKinds::default());
         let hot_actor = |(serial, work)| {
@@ -62,14 +74,16 @@ impl Controller {
             let work = ask::<u64>(parts.convention.clone(), host, HostQuery::Work);
             async move { Some((host, work.await?)) }
         };
-        let others = rebalancing.load.hosts_to_ask(me, &survey).into_iter();
-        let answers = join_all(others.filter(|host| !rebalancing.decisions.avoids(*host, now())).map(work_of));
+        let mut asked = rebalancing.load.hosts_to_ask(me, &survey);
+        asked.retain(|host| !rebalancing.decisions.avoids(*host, now()));
+        let answers = join_all(asked.iter().copied().map(work_of));
         self.begin(answers, move |controller, answers| {
             let reported: BTreeMap<_, _> = answers.into_iter().flatten().collect_tree();
             let load = &controller.rebalancing.load;
             let plan = load.plan(me, &survey, &reported, now());
             let obstacle = load.obstacle(me, &survey, &reported, now()).filter(|_| plan.is_empty());
-            then(controller, plan, obstacle);
+            asked.retain(|host| !reported.contains_key(host));
+            then(controller, LoadFindings { plan, obstacle, unanswered: asked });
         });
     }
 

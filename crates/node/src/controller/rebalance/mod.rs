@@ -1,31 +1,29 @@
-//! Gathers what [`odeon_cluster::rebalance`] needs to know, carries out its moves, and reports them for `odeon rebalance`.
+//! Gathers what [`odeon_cluster::rebalance`] needs to know, and carries out its moves.
 
 mod load;
+mod report;
 
 use super::{
     ActorRecord, Controller, StopCause,
-    admin::AdminReply,
     processes::ProcessTable,
     records::Records,
     watch::{Watched, is_alone},
 };
 use crate::questions::WorkerQuestions;
 use odeon_cluster::{
-    HostView, Liveness,
+    HostView,
     evacuation::{Evacuation, MoveKind, MovePlan, Moves},
     placement::PlacementQuery,
-    rebalance::{Candidate, HostShare, LoadBalancer, LoadObstacle, LoadPlan, Rebalancer, Survey, has_surplus},
+    rebalance::{Candidate, Exclusion, HostShare, LoadBalancer, Rebalancer, Survey, has_surplus},
     tiers::Deactivated,
 };
 use odeon_convention::ConventionHandle;
 use odeon_protocol::{
     NodeId, Serial, Time,
-    api::{PlannedMoves, RebalanceHost},
-    control::{FromAgent, ToAgent},
+    control::{FromAgent, ToAgent, TypeInfo},
     limits::{MOVABLE_LISTED_MAX, MOVE_WAIT},
 };
 use odeon_sys::clock::now;
-use serde_json::json;
 use std::{collections::BTreeMap, time::Duration};
 use tokio::time::{Instant, timeout_at};
 use tracing::info;
@@ -48,13 +46,16 @@ pub(super) struct Rebalancing {
     offered: usize,
 }
 
-/// Returns the hosts that can run a type under a requirement now.
-fn eligible(convention: &ConventionHandle, hosts: &[HostView], type_name: &str, requires: &str) -> Vec<HostShare> {
+/// Returns the hosts that run a type and meet a requirement.
+fn capable<'a>(hosts: &'a [HostView], type_name: &str, requires: &str) -> Vec<&'a HostView> {
     let Ok(requires) = requires.parse() else { return Vec::new() };
     let query = PlacementQuery::new(type_name, &requires);
-    let hosts = hosts.iter().filter(|host| {
-        host.liveness == Liveness::Up && !host.dead && !host.is_avoided() && query.lacks(host).is_none()
-    });
+    hosts.iter().filter(|host| !host.dead && query.lacks(host).is_none()).collect()
+}
+
+/// Returns the capable hosts that take part in rebalancing now.
+fn eligible(convention: &ConventionHandle, hosts: &[HostView], type_name: &str, requires: &str) -> Vec<HostShare> {
+    let hosts = capable(hosts, type_name, requires).into_iter().filter(|host| Exclusion::of(host).is_none());
     convention.directory(|directory| {
         let share = |host: &HostView| HostShare {
             node: host.node,
@@ -77,14 +78,16 @@ fn pause_reason(convention: &ConventionHandle, evacuation: &Evacuation, watched:
     reasons.into_iter().find_map(|(applies, reason)| applies.then_some(reason))
 }
 
+/// Returns this host's types whose actors can move without losing anything.
+fn movable_types(processes: &ProcessTable) -> impl Iterator<Item = &TypeInfo> {
+    let workers = processes.workers.values().filter(|worker| worker.may_decline);
+    workers.flat_map(|worker| worker.types.iter().filter(|info| worker.keeps_or_has_no_state(&info.name)))
+}
+
 /// Returns whether this host should give away actors of any of its movable types.
 fn is_uneven(convention: &ConventionHandle, hosts: &[HostView], processes: &ProcessTable) -> bool {
-    let mut types = processes
-        .workers
-        .values()
-        .filter(|worker| worker.may_decline)
-        .flat_map(|worker| worker.types.iter().filter(|info| worker.keeps_or_has_no_state(&info.name)));
-    types.any(|info| has_surplus(convention.me(), &eligible(convention, hosts, &info.name, &info.policy.requires)))
+    movable_types(processes)
+        .any(|info| has_surplus(convention.me(), &eligible(convention, hosts, &info.name, &info.policy.requires)))
 }
 
 /// Returns the record of an actor that is neither pinned nor already leaving.
@@ -127,7 +130,7 @@ fn survey_of(
             candidates.push(Candidate { serial, kind: kinds.index_of(record, hosts_for), handled });
         }
     }
-    Survey { kinds: kinds.hosts, candidates }
+    Survey { kinds: kinds.hosts, candidates, is_partial: false }
 }
 
 impl Controller {
@@ -192,82 +195,23 @@ impl Controller {
         };
         let (answers, deadline) = (workers.map(ask).collect::<Vec<_>>(), Instant::now() + SURVEY_TIMEOUT);
         let gather = async move {
-            let mut listed = Vec::new();
+            let (mut listed, mut is_partial) = (Vec::new(), false);
             for answer in answers {
-                if let Ok(Ok(ToAgent::ListedMovable { actors, .. })) = timeout_at(deadline, answer).await {
-                    listed.extend(actors);
+                match timeout_at(deadline, answer).await {
+                    Ok(Ok(ToAgent::ListedMovable { actors, .. })) => listed.extend(actors),
+                    _ => is_partial = true,
                 }
             }
-            listed
+            (listed, is_partial)
         };
-        self.begin(gather, |controller, listed| {
+        self.begin(gather, |controller, (listed, is_partial)| {
             let Self { parts, records, processes, evacuation, .. } = &*controller;
             let hosts = controller.hosts();
             let hosts_for =
                 |record: &ActorRecord| eligible(&parts.convention, &hosts, &record.type_name, &record.policy.requires);
             let survey = survey_of(listed, records, &processes.deactivated, &evacuation.moves, &hosts_for);
-            then(controller, survey);
+            then(controller, Survey { is_partial, ..survey });
         });
-    }
-
-    /// Replies with the moves that this host would still make.
-    pub(super) fn report_rebalancing(&self, begins: bool, reply: AdminReply) {
-        self.take_survey(move |controller, survey| {
-            controller.plan_by_load(move |controller, by_load, obstacle| {
-                reply(Ok(json!(controller.take_request(begins, survey, by_load, obstacle))));
-            });
-        });
-    }
-
-    fn take_request(
-        &mut self,
-        begins: bool,
-        mut survey: Survey,
-        by_load: LoadPlan,
-        obstacle: Option<LoadObstacle>,
-    ) -> RebalanceHost {
-        let (convention, movable) = (self.parts.convention.clone(), survey.candidates.len());
-        self.leave_out_hot_actors(&mut survey);
-        survey.assume(self.here.node, &by_load);
-        let by_names = by_host(self.rebalancing.decisions.plan(self.here.node, &survey, now()));
-        let mut obstacles = Vec::from_iter(obstacle.map(|obstacle| obstacle.to_string()));
-        if by_names.is_empty() {
-            obstacles.extend(self.obstacle_for_names(&survey).filter(|_| by_load.is_empty()));
-            self.rebalancing.decisions.end_request();
-        } else if begins {
-            self.rebalancing.decisions.request(now());
-        }
-        let by_names = by_names.iter().map(|(to, serials)| PlannedMoves {
-            to: convention.host_name(*to),
-            count: serials.len(),
-            reason: TOO_MANY_NAMES.to_owned(),
-            actors: Vec::new(),
-        });
-        let moves = by_names.chain(by_load.iter().map(|(to, moves)| load::describe(&convention, *to, moves))).collect();
-        if begins {
-            self.offer_work(by_load);
-        }
-        RebalanceHost {
-            movable,
-            work: Some((self.rebalancing.load.work(now()) / 1000) as f64 / 1000.0),
-            moves,
-            obstacles,
-            moving: self.evacuation.moves.awaited() + self.rebalancing.offered,
-            automatic: self.parts.config.rebalances,
-            paused: self.rebalancing_pause().map(str::to_owned),
-            ..RebalanceHost::default()
-        }
-    }
-
-    /// Explains why this host gives no actors away, if it has too many names.
-    fn obstacle_for_names(&self, survey: &Survey) -> Option<String> {
-        let convention = &self.parts.convention;
-        if let Some((host, time)) = self.rebalancing.decisions.avoided_target(self.here.node, survey, now()) {
-            let (host, seconds) = (convention.host_name(host), time.as_secs() + 1);
-            return Some(format!("{host} gets no actors for another {seconds} s, because a move to it has failed"));
-        }
-        let is_stuck = self.evacuation.moves.pending() == 0 && is_uneven(convention, &self.hosts(), &self.processes);
-        is_stuck.then(|| format!("{TOO_MANY_NAMES}, but its other actors cannot move"))
     }
 }
 

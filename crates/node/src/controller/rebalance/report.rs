@@ -1,0 +1,86 @@
+//! Answers `odeon rebalance` with this host's planned moves, or with the reasons why it plans none.
+
+use super::{
+    Controller, TOO_MANY_NAMES, by_host, capable, is_uneven,
+    load::{self, LoadFindings},
+    movable_types,
+};
+use crate::controller::admin::AdminReply;
+use odeon_cluster::rebalance::{Exclusion, Survey};
+use odeon_protocol::api::{PlannedMoves, RebalanceHost};
+use odeon_sys::clock::now;
+use serde_json::json;
+use std::collections::BTreeMap;
+
+/// A report names at most this many of the hosts that are left out.
+const EXCLUSIONS_MAX: usize = 8;
+
+impl Controller {
+    /// Replies with the moves that this host would still make.
+    pub(in crate::controller) fn report_rebalancing(&self, begins: bool, reply: AdminReply) {
+        self.take_survey(move |controller, survey| {
+            controller.plan_by_load(move |controller, by_load| {
+                reply(Ok(json!(controller.take_request(begins, survey, by_load))));
+            });
+        });
+    }
+
+    fn take_request(&mut self, begins: bool, mut survey: Survey, by_load: LoadFindings) -> RebalanceHost {
+        let (convention, movable) = (self.parts.convention.clone(), survey.candidates.len());
+        self.leave_out_hot_actors(&mut survey);
+        survey.assume(self.here.node, &by_load.plan);
+        let by_names = by_host(self.rebalancing.decisions.plan(self.here.node, &survey, now()));
+        let mut obstacles = Vec::from_iter(by_load.obstacle.map(|obstacle| obstacle.to_string()));
+        if by_names.is_empty() {
+            if by_load.plan.is_empty() {
+                obstacles.extend(self.explain_empty_plan(&survey, &by_load));
+            }
+            self.rebalancing.decisions.end_request();
+        } else if begins {
+            self.rebalancing.decisions.request(now());
+        }
+        let by_names = by_names.iter().map(|(to, serials)| PlannedMoves {
+            to: convention.host_name(*to),
+            count: serials.len(),
+            reason: TOO_MANY_NAMES.to_owned(),
+            actors: Vec::new(),
+        });
+        let moves = by_names.chain(by_load.plan.iter().map(|(to, moves)| load::describe(&convention, *to, moves)));
+        let moves = moves.collect();
+        if begins {
+            self.offer_work(by_load.plan);
+        }
+        RebalanceHost {
+            movable,
+            work: Some((self.rebalancing.load.work(now()) / 1000) as f64 / 1000.0),
+            moves,
+            obstacles,
+            moving: self.evacuation.moves.awaited() + self.rebalancing.offered,
+            automatic: self.parts.config.rebalances,
+            paused: self.rebalancing_pause().map(str::to_owned),
+            ..RebalanceHost::default()
+        }
+    }
+
+    /// Returns nothing if the plan is empty only because the hosts are even.
+    fn explain_empty_plan(&self, survey: &Survey, by_load: &LoadFindings) -> Vec<String> {
+        let (convention, hosts) = (&self.parts.convention, self.hosts());
+        let mut excluded = BTreeMap::new();
+        for info in movable_types(&self.processes) {
+            for host in capable(&hosts, &info.name, &info.policy.requires) {
+                let unanswered = by_load.unanswered.contains(&host.node).then_some(Exclusion::WorkUnknown);
+                let exclusion = self.rebalancing.decisions.exclusion(host, now()).or(unanswered);
+                excluded.extend(exclusion.map(|why| (&host.name, why)));
+            }
+        }
+        let describe = |(host, why)| format!("{host} is left out for now, because {why}");
+        let mut lines: Vec<_> = excluded.into_iter().take(EXCLUSIONS_MAX).map(describe).collect();
+        if survey.is_partial {
+            lines.push("one of its workers has not listed its actors in time".to_owned());
+        }
+        if lines.is_empty() && self.evacuation.moves.pending() == 0 && is_uneven(convention, &hosts, &self.processes) {
+            lines.push(format!("{TOO_MANY_NAMES}, but its other actors cannot move"));
+        }
+        lines
+    }
+}
