@@ -283,10 +283,12 @@ async fn await_promotion(shared: &ConventionCore) {
             Liveness::Suspect | Liveness::Down => false,
         };
         let could_vote = |host: &HostView| host.role == Role::Voter && is_there(host);
-        let candidates = status::hosts(shared).iter().filter(|host| could_vote(host)).count();
-        let voters = shared.leadership.voters();
+        let (hosts, voters) = (status::hosts(shared), shared.leadership.voters());
+        let candidates = hosts.iter().filter(|host| could_vote(host)).count();
+        // Until this agent has the log, it knows the voters only from reports. These may still list the host that it replaces.
+        let remaining = hosts.iter().filter(|host| voters.contains(&host.node)).count();
         let votes = voters.contains(&shared.me) && shared.copies.is_by_log() && voters.len() > 1;
-        if (votes || voters.len() >= size(candidates)) && shared.leadership.voters_are_settled() {
+        if (votes || remaining >= size(candidates)) && shared.leadership.voters_are_settled() {
             return;
         }
         sleep(RETRY).await;

@@ -129,7 +129,7 @@ fn a_voter_whose_disk_stays_full_is_replaced() {
 #[test]
 fn a_host_that_has_lost_its_disk_rejoins_as_a_new_one() {
     show();
-    for seed in seeds::cases(0..8) {
+    for seed in seeds::cases(0..40) {
         convention::disks_lost(seed).unwrap_or_else(|found| panic!("{found}"));
     }
 }
