@@ -21,7 +21,8 @@ use std::{
 };
 use tokio::io::{AsyncWrite, AsyncWriteExt};
 
-/// A write buffer larger than this is freed once it has been written.
+/// A write buffer larger than this is freed once the queue is empty. Until then it is reused, because growing a new buffer for each batch
+/// would double the cost of a frame just when the link is behind.
 const KEPT_BYTES: usize = 1 << 20;
 
 /// The maximum number of batches that one flush writes.
@@ -266,6 +267,10 @@ impl Outbox {
             return Err(PushError::Full);
         }
         let start = state.filling.len();
+        if start > KEPT_BYTES {
+            // Grow in one step, because each doubling copies the backlog to new pages. Unused capacity takes no memory.
+            state.filling.reserve((LINK_QUEUE_BYTES + LARGE_FRAME_BYTES).saturating_sub(start));
+        }
         write(&mut state.filling);
         if !state.large.is_empty() {
             state.keep_order(start);
@@ -472,6 +477,10 @@ impl Outbox {
                     return Poll::Ready(false);
                 }
                 state.writer = Some(context.waker().clone());
+                let oversized = [take_oversized(batch), take_oversized(&mut state.filling)];
+                // Freeing megabytes takes a while, so release the lock first.
+                drop(state);
+                drop(oversized);
                 return Poll::Pending;
             }
             mem::swap(&mut state.filling, batch);
@@ -519,11 +528,13 @@ pub async fn write_frames<W: AsyncWrite + Unpin>(outbox: &Outbox, mut stream: W)
         writing.ended.clear();
         writing.done = 0;
         writing.batch.clear();
-        if writing.batch.capacity() > KEPT_BYTES {
-            writing.batch = BytesMut::new();
-        }
     }
     stream.shutdown().await
+}
+
+/// Takes an empty buffer's memory if it is too large to keep.
+fn take_oversized(buffer: &mut BytesMut) -> Option<BytesMut> {
+    (buffer.capacity() > KEPT_BYTES).then(|| mem::take(buffer))
 }
 
 /// The batch that is being written. Dropping it records the remaining frames as unsent, however the writer stops.

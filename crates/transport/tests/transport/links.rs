@@ -24,7 +24,10 @@ use std::{
     thread,
     time::Duration,
 };
-use tokio::{io::AsyncWriteExt, time::timeout};
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    time::timeout,
+};
 
 const LONG: Duration = Duration::from_secs(20);
 
@@ -540,6 +543,38 @@ async fn queue_limit_holds_and_waiting_senders_make_progress() {
         .unwrap();
     writing.await.unwrap().unwrap();
     assert!(got.into_iter().eq(0..=6));
+}
+
+#[tokio::test]
+async fn a_backlog_reuses_its_buffers_and_frees_them_once_it_is_written() {
+    let (outbox, frame) = (Outbox::default(), frame(0, 64 << 10));
+    let (stream, mut peer) = tokio::io::duplex(1024);
+    let push = |frames| (0..frames).for_each(|_| outbox.try_push_bytes(Class::Normal, frame.bytes()).unwrap());
+    let mut read = async |frames: usize| {
+        timeout(LONG, peer.read_exact(&mut vec![0; frames * frame.bytes().len()])).await.unwrap().unwrap();
+    };
+    let has_large_buffer = || {
+        let mut capacity = 0;
+        outbox.try_push(Class::Normal, |buffer| capacity = buffer.capacity()).unwrap();
+        capacity > 2 << 20
+    };
+    let writing = outbox.clone();
+    tokio::spawn(async move { write_frames(&writing, stream).await });
+    // The peer stays one batch behind.
+    push(32);
+    read(1).await;
+    for _ in 0..3 {
+        push(32);
+        read(32).await;
+        assert!(has_large_buffer());
+    }
+    read(31).await;
+    // Two buffers take turns.
+    for _ in 0..2 {
+        assert!(!has_large_buffer());
+        push(1);
+        read(1).await;
+    }
 }
 
 #[tokio::test]
