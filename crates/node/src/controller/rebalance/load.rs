@@ -23,7 +23,7 @@ pub(super) struct LoadFindings {
     pub(super) plan: LoadPlan,
     /// Why the plan is empty, if this host has too much work.
     pub(super) obstacle: Option<LoadObstacle>,
-    /// The hosts that were asked in vain, and which the comparison therefore lacks.
+    /// The hosts that did not reply, and which the comparison therefore omits.
     pub(super) unanswered: BTreeSet<NodeId>,
 }
 
