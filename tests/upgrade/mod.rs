@@ -20,6 +20,7 @@ use std::{
 
 const RELEASE_0_1_1: &str = "5030ccd";
 const RELEASE_0_1_2: &str = "2a2c64c";
+const RELEASE_0_1_3: &str = "167383ac";
 const PYTHON: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../python");
 /// The earlier programs are not optimized, so a higher rate would leave no processor time for the upgrade.
 const PAUSE: Duration = Duration::from_millis(200);
@@ -180,6 +181,12 @@ fn from_0_1_2_a_rollback_is_refused_while_a_state_needs_the_additional_room() {
     h1.ask(&counter("large"), "Fill", r#"{"bytes": 0}"#);
     h1.json(&["rollback", "probe"]);
     assert_eq!(value(h1, "large"), 4);
+}
+
+#[test]
+#[ignore = "needs the programs of earlier releases: .ci/long upgrade"]
+fn from_0_1_3_with_workers() {
+    upgrade_hosts_with_workers(RELEASE_0_1_3, "workflows v1", &["probe.payer"]);
 }
 
 #[test]
