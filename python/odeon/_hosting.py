@@ -49,16 +49,21 @@ def native_types(actors: Iterable[type[Actor]]) -> list[_native.ActorType]:
 
 @contextlib.asynccontextmanager
 async def local(
-    *actors: type[Actor], states: str | os.PathLike[str] | None = None, capabilities: Capabilities | None = None
+    *actors: type[Actor],
+    states: str | os.PathLike[str] | None = None,
+    in_memory: bool = False,
+    capabilities: Capabilities | None = None,
 ) -> AsyncIterator[System]:
     """Runs actors inside this program, without an agent: `async with odeon.local() as system`.
 
-    Durable states are kept in the folder `states`, or else in memory. List the classes whose saved reminders should
-    fire before the program has used them.
+    A durable actor starts only if you pass a folder as `states`, or `in_memory=True` to lose the states at the end of
+    the block. List the classes whose saved reminders should fire before the program has used them.
     """
+    if in_memory and states is not None:
+        raise ValueError("`odeon.local` got both a folder and `in_memory=True`. Pass only one of them")
     hosting, types = Hosting(), native_types(actors)
     system = System(
-        _native.Runner.local(hosting.bell, hosting.token, types, list((capabilities or {}).items()), states)
+        _native.Runner.local(hosting.bell, hosting.token, types, list((capabilities or {}).items()), states, in_memory)
     )
     for actor in actors:
         system._register(actor)

@@ -221,6 +221,7 @@ class Runner:
         types: list[ActorType],
         capabilities: _Capabilities,
         states: str | os.PathLike[str] | None,
+        in_memory: bool,
     ) -> System: ...
     def run(self) -> None: ...
 

@@ -50,6 +50,9 @@ def run(
     one process for each core, unless `processes` gives their number. `serve` runs in every process beside the actors,
     and takes the sockets that `listen` declares with `system.listener(name)`. With `start=[(Report, "daily")]`, that
     named actor starts with the worker and after each deployment.
+
+    A standalone program keeps the states of durable actors in `.odeon/PROGRAM` in the working directory, unless
+    `ODEON_DATA` names another folder.
     """
     if asyncio._get_running_loop() is not None:
         raise RuntimeError("`odeon.run` starts its own event loop. In async code, use `async with odeon.local()`")

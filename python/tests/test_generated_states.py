@@ -168,7 +168,7 @@ async def save_and_load(hint, value):
     """Returns the error of the save, and the value after a kill. The actor has to start again in any case."""
     body = {"__annotations__": {"item": list[hint]}, "item": []}
     cls, refusal, loaded = type("Shop", (Scripted,), body, name="shop", durable="always"), None, []
-    async with odeon.local() as system:
+    async with odeon.local(in_memory=True) as system:
         actor = system.named(cls, 1)
         try:
             await actor.ask(call(lambda actor: actor.item.append(value) or setattr(actor, "_is_first", True)))

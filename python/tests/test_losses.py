@@ -113,7 +113,7 @@ async def reloaded(system, actor):
 
 async def send_twice(cls, message):
     """Runs outside a `TestSystem`, so that only the checks of a real program apply."""
-    async with odeon.local() as system:
+    async with odeon.local(in_memory=True) as system:
         for key in (1, 2):
             await system.named(cls, key).ask(message)
 

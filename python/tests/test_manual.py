@@ -49,7 +49,7 @@ def test_the_programs_run_under_an_agent(folder):
 
 def test_the_web_service_runs_standalone(folder):
     port = free_port()
-    with running(sys.executable, folder / "web.py", WEB_ADDRESS=f"127.0.0.1:{port}"):
+    with running(sys.executable, "web.py", cwd=folder, WEB_ADDRESS=f"127.0.0.1:{port}"):
         until(lambda: is_listening(port))
         assert json.load(urllib.request.urlopen(f"http://127.0.0.1:{port}/carts/ada")) == {}
 

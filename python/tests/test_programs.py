@@ -1,4 +1,4 @@
-"""`odeon.run` without an agent: signals, exits and warnings."""
+"""`odeon.run` without an agent: states, signals, exits and warnings."""
 
 import signal
 import subprocess
@@ -6,7 +6,9 @@ import sys
 
 import pytest
 
+import odeon
 from hosts import running, until
+from worker import Add, Counter, Get
 
 PROGRAM = """
 import asyncio, sys, odeon
@@ -22,8 +24,44 @@ odeon.run(Counter, serve=serve)
 """
 
 
-def program(statement, **variables):
-    return running(sys.executable, "-c", PROGRAM.format(statement), stderr=subprocess.PIPE, **variables)
+def program(statement, folder, **variables):
+    return running(sys.executable, "-c", PROGRAM.format(statement), stderr=subprocess.PIPE, cwd=folder, **variables)
+
+
+def output_of(folder, **variables):
+    with program("return", folder, **variables) as process:
+        return process.communicate(timeout=20)
+
+
+def test_a_program_keeps_its_states_in_the_working_directory(tmp_path):
+    subprocess.run(["git", "init", "--quiet"], cwd=tmp_path, check=True)
+    for count in (1, 2):
+        printed, logged = output_of(tmp_path)
+        assert printed == f"{count}\n"
+        assert f"states are kept in {tmp_path / '.odeon/main/states'}" in logged
+    assert subprocess.check_output(["git", "status", "--porcelain"], cwd=tmp_path) == b""
+    assert output_of(tmp_path, ODEON_DATA="elsewhere")[0] == "1\n"
+
+
+def test_a_second_process_on_the_folder_is_refused(tmp_path):
+    with program("await system.stopping()", tmp_path) as first:
+        assert first.stdout.readline() == "1\n"
+        printed, logged = output_of(tmp_path)
+        assert printed == "" and "in use by another program" in logged and "Traceback" not in logged
+    assert output_of(tmp_path)[0] == "2\n"
+
+
+async def test_a_local_system_starts_a_durable_actor_only_with_a_folder_or_in_memory(tmp_path):
+    async with odeon.local() as system:
+        for send in (system.named(Counter, 1).ask, system.named(Counter, 1).tell):
+            with pytest.raises(odeon.StartFailed, match=r"py.counter/1 is durable.*states=FOLDER.*in_memory=True"):
+                await send(Add(1))
+    async with odeon.local(in_memory=True) as system:
+        await system.named(Counter, 1).ask(Add(1))
+        assert (await system.named(Counter, 1).ask(Get())).value == 1
+    with pytest.raises(ValueError, match="only one"):
+        async with odeon.local(states=tmp_path, in_memory=True):
+            pass
 
 
 def test_every_graceful_end_saves_the_states(tmp_path):
@@ -35,7 +73,7 @@ def test_every_graceful_end_saves_the_states(tmp_path):
         ("return", None, 0),
     ]
     for count, (statement, sent, code) in enumerate(ends, 1):
-        with program(statement, ODEON_DATA=tmp_path) as process:
+        with program(statement, tmp_path) as process:
             assert process.stdout.readline() == f"{count}\n"
             if sent:
                 process.send_signal(sent)
@@ -43,14 +81,14 @@ def test_every_graceful_end_saves_the_states(tmp_path):
             assert ("Traceback" in process.stderr.read()) == (code == 1)
 
 
-def test_a_second_ctrl_c_ends_a_program_whose_handler_is_stuck():
-    with program("await counter.ask(Sleep(100))") as process:
+def test_a_second_ctrl_c_ends_a_program_whose_handler_is_stuck(tmp_path):
+    with program("await counter.ask(Sleep(100))", tmp_path) as process:
         assert "sleeping\n" in process.stdout
         assert until(lambda: process.send_signal(signal.SIGINT) or process.poll()) == 130
 
 
 @pytest.mark.parametrize("message", ["Sleep", "SleepInTask"])
-def test_a_blocking_call_in_a_handler_is_logged(message):
-    with program(f"await counter.ask({message}(0.5))") as process:
+def test_a_blocking_call_in_a_handler_is_logged(message, tmp_path):
+    with program(f"await counter.ask({message}(0.5))", tmp_path) as process:
         lines = process.communicate(timeout=20)[1].splitlines()
         assert any(all(part in line for part in ("blocking=True", "py.counter/1", message)) for line in lines), lines

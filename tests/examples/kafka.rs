@@ -32,7 +32,7 @@ impl Flights {
         Self(child, line.expect("an address").expect("text"))
     }
 
-    /// Runs a consumer without an agent. Its states are in memory if `data` is empty.
+    /// Runs a consumer without an agent.
     fn consumer(brokers: &str, data: &Path, args: &[&str]) -> Self {
         let address = free_address("127.0.0.1");
         let child =
@@ -122,7 +122,8 @@ fn a_placeholder_tail_number_does_not_stop_the_stream() {
     let broker = Flights::broker();
     broker.publish(0..33_000, |_| "UNKNOW".to_owned(), 0, &[]);
     broker.publish(33_000..33_100, fifty_aircraft, 0, &[]);
-    let consumer = Flights::consumer(&broker.1, Path::new(""), &[]);
+    let data = tempfile::tempdir().unwrap();
+    let consumer = Flights::consumer(&broker.1, data.path(), &[]);
     consumer.wait_for_totals(|totals| *totals == json!({ "flights": 33_100, "aircraft": 51, "delayed": 0 }));
     wait_for("the placeholder to list all its flights", || {
         let aircraft: Value = serde_json::from_str(&http(&consumer.1, "GET /aircraft/UNKNOW", "").1).ok()?;
@@ -138,7 +139,8 @@ fn events_that_retention_has_deleted_cause_a_warning() {
     let file = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&file, format!("date,tailnum,flight,dep_delay\n{}", "2013-01-01,N1,7,0\n".repeat(40_000))).unwrap();
     assert!(flights().arg("replay").arg(file.path()).args(["--brokers", &broker.1]).status().unwrap().success());
-    Flights::consumer(&broker.1, Path::new(""), &[])
+    let data = tempfile::tempdir().unwrap();
+    Flights::consumer(&broker.1, data.path(), &[])
         .wait_for_totals(|totals| totals["flights"] == 1 && warns(totals, "before they were read"));
 }
 
@@ -149,7 +151,8 @@ fn client_settings_apply_and_a_silent_broker_causes_a_warning() {
     silent.set_nonblocking(true).unwrap();
     let settings = ["security.protocol=SASL_SSL", "sasl.mechanism=SCRAM-SHA-256", "sasl.username=a", "sasl.password=b"];
     let args = settings.map(|setting| ["-X", setting]).concat();
-    let consumer = Flights::consumer(&silent.local_addr().unwrap().to_string(), Path::new(""), &args);
+    let data = tempfile::tempdir().unwrap();
+    let consumer = Flights::consumer(&silent.local_addr().unwrap().to_string(), data.path(), &args);
     let (mut stream, mut first) = (wait_for("a connection", || silent.accept().ok()).0, [0]);
     stream.set_read_timeout(Some(PATIENCE)).and_then(|()| stream.read_exact(&mut first)).unwrap();
     assert_eq!(first, [0x16], "a TLS handshake");

@@ -38,7 +38,7 @@ mod tests {
 
     #[tokio::test]
     async fn each_name_has_its_own_count() -> odeon::Result {
-        let system = System::local();
+        let system = System::local().in_memory();
         let visits = system.named::<Counter>("visits");
         visits.tell(Add { by: 2 }).await?;
         visits.tell(Add { by: 3 }).await?;

@@ -233,6 +233,9 @@ pub(crate) trait States {
 
     /// Persists states in `folder` from now on. This fails under an agent, because the agent decides where states are stored.
     fn keep_states_in(&self, folder: &Path) -> Result;
+
+    /// Lets durable actors start although nothing persists their states. Only a standalone system can lack a store.
+    fn allow_states_in_memory(&self) {}
 }
 
 /// Manages this process and its host.

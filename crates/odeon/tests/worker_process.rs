@@ -9,9 +9,14 @@ use command_fds::{CommandFdExt, FdMapping};
 use odeon::{System, client::Admin, prelude::*};
 use odeon_protocol::control::{FromAgent, ToAgent};
 use std::{
+    fs,
     io::{Read, Write},
     net::TcpStream,
-    os::{fd::OwnedFd, unix::process::ExitStatusExt},
+    os::{
+        fd::OwnedFd,
+        unix::{fs::PermissionsExt, process::ExitStatusExt},
+    },
+    path::Path,
     process::{Child, Command, ExitStatus, Stdio},
     time::Duration,
 };
@@ -57,6 +62,79 @@ async fn serve(system: System) -> odeon::Result {
 #[ignore = "runs as a child of the other tests"]
 fn child() {
     odeon::worker![Echo].listen("echo", "127.0.0.1:0").serve(serve).run().unwrap();
+}
+
+#[message(reply = u32)]
+struct Visit;
+
+#[odeon::data]
+#[derive(Default)]
+struct Visits {
+    count: u32,
+}
+
+#[actor("child.visits", durable = "always")]
+impl Visits {
+    fn visit(&mut self, _: Visit) -> u32 {
+        self.count += 1;
+        self.count
+    }
+}
+
+#[test]
+#[ignore = "runs as a child of the other tests"]
+fn child_that_counts() {
+    let visit = |system: System| async move {
+        eprintln!("visit {}", system.named::<Visits>("a").ask(Visit).await?);
+        odeon::Result::Ok(())
+    };
+    let worker = odeon::worker![Visits].serve(visit);
+    let worker = if std::env::var_os("IN_MEMORY").is_some() { worker.in_memory_if_alone() } else { worker };
+    worker.run().unwrap();
+}
+
+/// Runs a child standalone in a working directory, and returns its log.
+fn log_in(directory: &Path, child: &str, variables: &[(&str, &str)]) -> String {
+    let mut command = command_of(child);
+    command.current_dir(directory).env_remove("ODEON_DATA").envs(variables.iter().copied());
+    Worker(command.spawn().unwrap()).end().1
+}
+
+#[test]
+fn alone_it_keeps_its_states_in_the_working_directory() {
+    let directory = tempfile::tempdir().unwrap();
+    let program = std::env::current_exe().unwrap();
+    let data = directory.path().canonicalize().unwrap().join(".odeon").join(program.file_name().unwrap());
+    for visit in ["visit 1", "visit 2"] {
+        let log = log_in(directory.path(), "child_that_counts", &[]);
+        assert!(log.contains(visit) && log.contains(&format!("states are kept in {}", data.display())), "{log}");
+    }
+    assert_eq!(fs::read_to_string(data.join(".gitignore")).unwrap(), "*\n");
+    assert_eq!(fs::metadata(data).unwrap().permissions().mode() & 0o777, 0o700);
+}
+
+#[test]
+fn alone_it_creates_no_default_folder_that_it_does_not_need() {
+    let directory = tempfile::tempdir().unwrap();
+    assert!(log_in(directory.path(), "child_that_logs", &[]).contains("running standalone"));
+    for (variables, visit) in [
+        (&[("IN_MEMORY", "1")][..], "visit 1"),
+        (&[("IN_MEMORY", "1")], "visit 1"),
+        (&[("ODEON_DATA", "data")], "visit 1"),
+        (&[("ODEON_DATA", "data"), ("IN_MEMORY", "1")], "visit 2"),
+    ] {
+        let log = log_in(directory.path(), "child_that_counts", variables);
+        assert!(log.contains(visit), "{variables:?}: {log}");
+    }
+    assert!(!directory.path().join(".odeon").exists());
+}
+
+#[test]
+fn alone_it_fails_if_it_cannot_create_its_folder() {
+    let directory = tempfile::tempdir().unwrap();
+    fs::write(directory.path().join(".odeon"), "").unwrap();
+    let log = log_in(directory.path(), "child_that_counts", &[]);
+    assert!(log.contains("Set ODEON_DATA to a folder") && !log.contains("visit 1"), "{log}");
 }
 
 /// Stands in for a logger such as `env_logger`.

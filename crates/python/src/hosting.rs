@@ -53,11 +53,13 @@ impl Runner {
         types: Vec<Py<ActorType>>,
         capabilities: Vec<(String, CapabilityValue)>,
         states: Option<PathBuf>,
+        in_memory: bool,
     ) -> PyResult<System> {
         log::start(None, "warn", log::Format::Text);
         let system = DynamicSystem::local(bell.waker(token));
         types.iter().for_each(|actor| system.register(actor.get().kind));
         let system = capabilities.into_iter().fold(system.0, |system, (key, value)| system.capability(&key, value));
+        let system = if in_memory { system.in_memory() } else { system };
         let system = states.into_iter().try_fold(system, odeon::System::keep_states_in).map_err(exception)?;
         Ok(System(Connection::hosted(DynamicSystem(system))))
     }

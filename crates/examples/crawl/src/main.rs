@@ -85,7 +85,9 @@ impl CrawlPlan {
 
 fn main() -> ExitCode {
     let plan = CrawlPlan::from_command_line();
-    odeon::worker![Site, Fetcher, Archive].capability_if_alone("archive", true).run_job(|system| crawl(system, plan))
+    // The output folder has everything that a later run needs.
+    let worker = odeon::worker![Site, Fetcher, Archive].in_memory_if_alone();
+    worker.capability_if_alone("archive", true).run_job(|system| crawl(system, plan))
 }
 
 /// Crawls sites until none has URLs left. A site that has finished can get new URLs from another one.

@@ -238,7 +238,13 @@ fn messages_parse_json_without_optional_fields() {
 fn the_program_reports_standalone_mode_and_exits_on_sigterm() {
     use std::io::{BufRead, BufReader};
     let mut command = Command::new(env!("CARGO_BIN_EXE_probe"));
-    command.env_remove("RUST_LOG").stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::piped());
+    let data = tempfile::tempdir().unwrap();
+    command
+        .env("ODEON_DATA", data.path())
+        .env_remove("RUST_LOG")
+        .stdin(Stdio::null())
+        .stdout(Stdio::null())
+        .stderr(Stdio::piped());
     let mut child = command.spawn().unwrap();
     let mut said = String::new();
     BufReader::new(child.stderr.take().unwrap()).read_line(&mut said).unwrap();

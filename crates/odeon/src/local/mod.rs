@@ -445,6 +445,10 @@ impl States for LocalSystem {
         self.schedule_wakes(REGISTRATION_TIME);
         Ok(())
     }
+
+    fn allow_states_in_memory(&self) {
+        self.states.allow_memory();
+    }
 }
 
 impl Agent for LocalSystem {

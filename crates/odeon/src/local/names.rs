@@ -257,7 +257,11 @@ impl LocalNames {
                 if closed {
                     return SendOutcome::Refused(closing(name), envelope);
                 }
-                let by_key = || LocalDeclaration::by_key(system, name).map(LocalName::new);
+                let by_key = || {
+                    let declaration = LocalDeclaration::by_key(system, name)?;
+                    self.states.check_storage(declaration.kind, name)?;
+                    Ok(LocalName::new(declaration))
+                };
                 let mut made = match self.restore(system, name).transpose().unwrap_or_else(by_key) {
                     Ok(made) => LocalName { state: LocalNameState::Starting, ..made },
                     Err(error) => return SendOutcome::Refused(error, envelope),
@@ -304,6 +308,7 @@ impl LocalNames {
         name: &Arc<str>,
         declaration: LocalDeclaration,
     ) -> Result<Placed> {
+        self.states.check_storage(declaration.kind, name)?;
         let mut table = self.table.lock();
         if table.closed {
             return Err(Error::ActorStopped { text: "the system is stopping".to_owned(), may_have_run: false });

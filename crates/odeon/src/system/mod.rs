@@ -68,6 +68,8 @@ pub struct System {
 impl System {
     /// Starts a standalone system that runs in this process, without an agent or other hosts.
     ///
+    /// It refuses to start a durable actor until you call [`System::keep_states_in`] or [`System::in_memory`].
+    ///
     /// In debug builds, every message is serialized and deserialized on delivery, so that serialization problems show up before you run
     /// on a cluster. Use [`System::restless`] to change this.
     ///
@@ -96,7 +98,7 @@ impl System {
 
     /// Persists the states of durable actors in `folder`, so that a later run of the program can load them.
     ///
-    /// Without a folder, states last only as long as this system. A damaged file is logged, and only its own actor fails to start.
+    /// A damaged file is logged, and only its own actor fails to start.
     ///
     /// # Errors
     ///
@@ -106,6 +108,21 @@ impl System {
     pub fn keep_states_in(self, folder: impl AsRef<Path>) -> Result<Self> {
         self.inner.backend().keep_states_in(folder.as_ref())?;
         Ok(self)
+    }
+
+    /// Keeps the states of durable actors in memory, so that they last only as long as this system.
+    ///
+    /// It has no effect if the system has a state folder or is connected to an agent.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// let system = odeon::System::local().in_memory();
+    /// ```
+    #[must_use]
+    pub fn in_memory(self) -> Self {
+        self.inner.backend().allow_states_in_memory();
+        self
     }
 
     /// Registers an actor type, so that references and creation requests that identify the type by name can be resolved.

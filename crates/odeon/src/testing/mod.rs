@@ -103,7 +103,7 @@ impl TestSystem {
         let inner = SystemInner::start(config).expect("failed to create the system's threads or sockets");
         let backend = LocalSystem::new(&inner);
         inner.set_backend(backend.clone());
-        Self(TestHandle { system: System { inner }, backend })
+        Self(TestHandle { system: System { inner }.in_memory(), backend })
     }
 
     /// Returns the time that `ctx.now()` returns.

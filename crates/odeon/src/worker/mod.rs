@@ -6,6 +6,7 @@
 mod attachment;
 mod autostart;
 mod hosted;
+mod storage;
 
 pub use attachment::Attachment;
 pub use hosted::Interpreter;
@@ -43,6 +44,7 @@ use std::{
     thread,
     time::{Duration, SystemTime},
 };
+use storage::Storage;
 use tokio::{
     sync::watch,
     task::JoinHandle,
@@ -51,8 +53,6 @@ use tokio::{
 
 /// Set by an agent for its workers.
 const ENVIRONMENT: &str = "ODEON_WORKER_FD";
-/// A data directory, which an agent sets for its workers. A standalone program persists its states there.
-const DATA: &str = "ODEON_DATA";
 /// The descriptor at which a worker finds its socket.
 const DESCRIPTOR: i32 = 3;
 /// The exit code of a worker that lost its agent.
@@ -62,7 +62,8 @@ type ServeFn = Box<dyn FnOnce(System) -> Pin<Box<dyn Future<Output = Result> + S
 
 /// A builder for a program that runs actors. Create one with [`worker!`](macro@crate::worker).
 ///
-/// The same executable runs as a worker when an agent starts it, and as a standalone system otherwise.
+/// The same executable runs as a worker when an agent starts it, and as a standalone system otherwise. A standalone program keeps the
+/// states of its durable actors in `.odeon/PROGRAM` in the working directory, unless `ODEON_DATA` names another folder.
 ///
 /// # Examples
 ///
@@ -83,8 +84,8 @@ pub struct Worker {
     capabilities: Vec<(String, Value)>,
     /// Additional capabilities that apply only when running standalone.
     alone: Vec<(String, Value)>,
-    /// The folder for states when running standalone.
-    states_if_alone: Option<PathBuf>,
+    /// Where states are kept when running standalone.
+    storage: Storage,
     serve: Option<ServeFn>,
     /// The global names of the actors that start with the worker.
     autostart: Vec<String>,
@@ -161,7 +162,15 @@ impl Worker {
 
     /// Persists the states of durable actors in `folder` when running standalone. This takes precedence over `ODEON_DATA`.
     pub fn keep_states_if_alone(mut self, folder: impl Into<PathBuf>) -> Self {
-        self.states_if_alone = Some(folder.into());
+        self.storage = Storage::Folder(folder.into());
+        self
+    }
+
+    /// Keeps the states of durable actors in memory when running standalone, unless `ODEON_DATA` names a folder.
+    ///
+    /// The states are then lost when the program exits. Use it for a tool whose actors are durable only to survive a failover.
+    pub fn in_memory_if_alone(mut self) -> Self {
+        self.storage = Storage::Memory;
         self
     }
 
@@ -222,7 +231,8 @@ impl Worker {
     ///
     /// # Errors
     ///
-    /// Fails if the agent rejects the worker, a socket cannot be bound, or the `serve` function returns an error.
+    /// Fails if the agent rejects the worker, a socket cannot be bound, the state folder of a standalone program cannot be used, or the
+    /// `serve` function returns an error.
     pub fn run(self) -> Result {
         if tokio::runtime::Handle::try_current().is_err() {
             return self.run_here();
@@ -398,7 +408,7 @@ impl Worker {
             system = system.restless(restless);
         }
         self.kinds.iter().for_each(|kind| system.inner.know(kind));
-        let has_durable = self.types().any(|kind| kind.durable().is_some());
+        let program = self.hello().name;
         system.inner.types_are_listed.store(true, Ordering::Relaxed);
         system.inner.capabilities.write().extend(self.capabilities.into_iter().chain(self.alone));
         let mut bound = Vec::new();
@@ -410,12 +420,7 @@ impl Worker {
         }
         let listens = if bound.is_empty() { String::new() } else { format!(", {}", bound.join(", ")) };
         tracing::info!("running standalone, without an agent{listens}");
-        let data = std::env::var_os(DATA).filter(|data| !data.is_empty());
-        if let Some(folder) = self.states_if_alone.or(data.map(|data| PathBuf::from(data).join("states"))) {
-            system = system.keep_states_in(folder)?;
-        } else if has_durable {
-            tracing::info!("states are kept in memory only; set {DATA} to a folder to persist them");
-        }
+        let system = self.storage.open(system, &program)?;
         self.hosting.announce(&system);
         autostart::spawn(&system, self.autostart);
         let mut served = self.serve.map(|serve| system.spawn(serve(system.clone())));

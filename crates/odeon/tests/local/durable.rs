@@ -87,8 +87,27 @@ impl Partly {
 }
 
 #[tokio::test]
-async fn a_state_outlives_its_actor() {
+async fn a_durable_actor_needs_a_folder_or_permission_to_use_memory() {
     let system = System::local();
+    let counter = system.named::<Counter>("a");
+    let refusals = [
+        counter.ask(Add(1)).await.unwrap_err(),
+        counter.tell(Add(1)).await.unwrap_err().into(),
+        system.create::<Counter>(()).global_name("test.counter/a").await.unwrap_err(),
+    ];
+    for error in refusals {
+        assert!(matches!(error, Error::StartFailed(_)), "{error:?}");
+        let parts = ["test.counter/a is durable", "keep_states_in", "in_memory"];
+        assert!(parts.iter().all(|part| error.to_string().contains(part)), "{error}");
+    }
+    let system = system.in_memory();
+    assert_eq!(counter.ask(Add(1)).await.unwrap(), 1);
+    system.stop().await;
+}
+
+#[tokio::test]
+async fn a_state_outlives_its_actor() {
+    let system = System::local().in_memory();
     let counter = system.named::<Counter>("a");
     assert_eq!(counter.ask(Add(2)).await.unwrap(), 2);
     counter.stop();
@@ -109,7 +128,7 @@ async fn a_state_outlives_its_actor() {
 
 #[tokio::test]
 async fn stopping_a_dormant_actor_does_not_start_it() {
-    let system = System::local();
+    let system = System::local().in_memory();
     let counter = system.named::<Counter>("a");
     counter.ask(Add(2)).await.unwrap();
     counter.stop();
@@ -122,7 +141,7 @@ async fn stopping_a_dormant_actor_does_not_start_it() {
 
 #[tokio::test]
 async fn a_panic_loses_unsaved_changes() {
-    let system = System::local();
+    let system = System::local().in_memory();
     let counter = system.named::<Counter>("a");
     counter.ask(Add(2)).await.unwrap();
     counter.tell(Save).await.unwrap();
@@ -139,7 +158,7 @@ async fn a_panic_loses_unsaved_changes() {
 
 #[tokio::test]
 async fn an_acknowledged_change_of_an_always_saved_actor_is_never_undone() {
-    let system = System::local();
+    let system = System::local().in_memory();
     let careful = system.named::<Careful>("a");
     for round in 1..50 {
         assert_eq!(careful.ask(Add(1)).await.unwrap(), round);
@@ -172,7 +191,7 @@ async fn states_in_a_folder_outlive_their_program() {
 
 #[tokio::test]
 async fn an_idle_actor_is_deactivated_and_reactivated() {
-    let system = System::local();
+    let system = System::local().in_memory();
     let (resting, busy, waits) =
         (system.named::<Resting>("a"), system.named::<Resting>("busy"), system.named::<Resting>("waits"));
     resting.ask(Add(7)).await.unwrap();
@@ -192,7 +211,7 @@ async fn an_idle_actor_is_deactivated_and_reactivated() {
 
 #[tokio::test]
 async fn saving_a_state_that_is_too_large_fails_with_the_reason() {
-    let system = System::local();
+    let system = System::local().in_memory();
     let careful = system.named::<Careful>("a");
     careful.ask(Add(1)).await.unwrap();
     careful.tell(Grow(2 << 20)).await.unwrap();
@@ -207,7 +226,7 @@ async fn saving_a_state_that_is_too_large_fails_with_the_reason() {
 
 #[tokio::test]
 async fn a_read_returns_to_the_last_save_after_an_ask_has_made_the_state_too_large() {
-    let system = System::local();
+    let system = System::local().in_memory();
     let careful = system.named::<Careful>("a");
     for round in 1..=3 {
         assert_eq!(careful.ask(Add(1)).await.unwrap(), round);
@@ -219,7 +238,7 @@ async fn a_read_returns_to_the_last_save_after_an_ask_has_made_the_state_too_lar
 
 #[tokio::test]
 async fn an_anonymous_actor_cannot_save_its_state() {
-    let system = System::local();
+    let system = System::local().in_memory();
     let counter = system.create::<Counter>(()).await.unwrap();
     assert_eq!(counter.ask(Add(1)).await.unwrap(), 1);
     let error = counter.ask(Save).await.unwrap_err();

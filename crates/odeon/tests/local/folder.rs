@@ -182,7 +182,7 @@ async fn a_renamed_file_is_refused() {
 
 #[tokio::test]
 async fn a_state_from_before_the_folder_was_set_is_written_to_it() {
-    let (folder, system) = (tempdir().unwrap(), System::local());
+    let (folder, system) = (tempdir().unwrap(), System::local().in_memory());
     system.named::<Total>("a").ask(Add(5)).await.unwrap();
     system.keep_states_in(folder.path()).unwrap().stop().await;
     let system = open(folder.path()).unwrap();

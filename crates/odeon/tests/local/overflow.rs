@@ -162,7 +162,7 @@ impl Cliff {
 
 #[tokio::test]
 async fn a_fan_out_does_not_outrun_the_answers_that_it_causes() {
-    let system = System::local();
+    let system = System::local().in_memory();
     let caller = system.named::<Cliff>("caller");
     caller.ask(Shout).await.unwrap();
     eventually("all echoes", async || caller.ask(Lags).await.unwrap().len() as u64 == CALLS).await;

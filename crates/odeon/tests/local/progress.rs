@@ -140,7 +140,7 @@ async fn a_large_reminder_can_be_replaced_and_has_room_for_its_deliveries() {
 
 #[tokio::test]
 async fn a_stopping_system_refuses_a_new_actor_with_a_temporary_error() {
-    let system = System::local();
+    let system = System::local().in_memory();
     system.stop().await;
     let error = system.named::<Depot>("1").ask(Stocktake).await.unwrap_err();
     assert!(error.is_temporary() && !error.may_have_run() && error.http_status() == 503, "{error}");
@@ -161,7 +161,7 @@ impl Mill {
 
 #[tokio::test]
 async fn an_overloaded_actor_refuses_asks_as_not_run_and_answers_others() {
-    let (system, mut asks, mut has_refused) = (System::local(), tokio::task::JoinSet::new(), false);
+    let (system, mut asks, mut has_refused) = (System::local().in_memory(), tokio::task::JoinSet::new(), false);
     crate::common::eventually("a reply after a refusal", async || {
         let mill = system.named::<Mill>("1");
         asks.spawn(async move { mill.ask(Grind).timeout(Duration::from_millis(400)).await });

@@ -54,7 +54,7 @@ async fn reloaded(system: &System) -> odeon::Result<Json> {
 
 #[tokio::test]
 async fn deeply_nested_json_loads_again() {
-    let system = System::local();
+    let system = System::local().in_memory();
     for depth in [127, 128, 256] {
         system.named::<Document>("a").ask(Put::Nested(depth)).await.unwrap();
         assert_eq!(reloaded(&system).await.unwrap(), nested(depth));
@@ -64,7 +64,7 @@ async fn deeply_nested_json_loads_again() {
 
 #[tokio::test]
 async fn a_value_that_would_not_load_is_refused_by_name_and_the_saved_state_stays() {
-    let system = System::local();
+    let system = System::local().in_memory();
     let document = system.named::<Document>("a");
     document.ask(Put::Nested(1)).await.unwrap();
     for (put, field, cause) in [

@@ -16,12 +16,16 @@ pub(crate) const LONG: Duration = Duration::from_secs(60);
 pub(crate) struct Service {
     child: Child,
     pub(crate) urls: Vec<String>,
+    _states: tempfile::TempDir,
 }
 
 impl Service {
-    /// Starts it with this archive and these variables, and waits until it says where it listens.
+    /// Starts it with this archive and these variables, and waits until it says where it listens. It has no states, unless
+    /// the variables name a folder.
     pub(crate) async fn start(archive: &Path, variables: &[(&str, &str)]) -> Self {
+        let states = tempfile::tempdir().unwrap();
         let mut child = Command::new(env!("CARGO_BIN_EXE_poll"))
+            .env("ODEON_DATA", states.path())
             .env("POLL_LISTEN", "127.0.0.1:0")
             .env("POLL_ARCHIVE", archive)
             .env("RUST_LOG", "info")
@@ -41,7 +45,7 @@ impl Service {
             }
         });
         let address = tokio::time::timeout(LONG, said.recv()).await.unwrap().expect("it ended at once");
-        Self { child, urls: vec![format!("http://{address}")] }
+        Self { child, urls: vec![format!("http://{address}")], _states: states }
     }
 
     pub(crate) fn client(&self) -> Client {

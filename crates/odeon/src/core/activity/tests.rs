@@ -102,7 +102,7 @@ async fn until<T>(mut found: impl FnMut() -> Option<T>) -> T {
 
 #[tokio::test]
 async fn every_message_and_error_is_counted_once_while_reports_are_taken() {
-    let system = System::local();
+    let system = System::local().in_memory();
     let (clerk, slow) = (system.create::<Clerk>(()).await.unwrap(), system.create::<Slow>(()).await.unwrap());
     let mut totals = BTreeMap::<String, HandlerActivity>::new();
     for round in 0..20 {
@@ -121,7 +121,7 @@ async fn every_message_and_error_is_counted_once_while_reports_are_taken() {
 
 #[tokio::test]
 async fn a_handler_without_progress_is_stuck_until_it_is_killed() {
-    let system = System::local();
+    let system = System::local().in_memory();
     let [front, back, _idle] = [(); 3].map(|()| system.create::<Clerk>(()).into_future());
     let (front, back, _idle) = (front.await.unwrap(), back.await.unwrap(), _idle.await.unwrap());
     front.tell(AskToHang(back.clone())).await.unwrap();
@@ -153,7 +153,7 @@ async fn a_handler_without_progress_is_stuck_until_it_is_killed() {
 
 #[tokio::test]
 async fn a_probe_waits_for_a_runner_that_is_late() {
-    let system = System::local_on(Some(Waker::noop().clone()));
+    let system = System::local_on(Some(Waker::noop().clone())).in_memory();
     let (inner, runner) = (system.inner.clone(), HostedRunner::new(&system.inner.scheduler).unwrap());
     system.named::<Clerk>("front").tell(AskToHang(system.named("back"))).await.unwrap();
     let cells = until(|| {

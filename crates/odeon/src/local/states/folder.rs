@@ -25,9 +25,9 @@ use rustix::fs::{FlockOperation, flock};
 use std::{
     collections::{HashMap, HashSet},
     fmt::Display,
-    fs::{self, File, OpenOptions},
+    fs::{self, DirBuilder, File, OpenOptions},
     io, mem,
-    os::unix::fs::OpenOptionsExt,
+    os::unix::fs::{DirBuilderExt, OpenOptionsExt},
     path::{Path, PathBuf},
     sync::{
         Arc,
@@ -71,12 +71,12 @@ impl StateFolder {
         let at = |path: &Path, error: &dyn Display| {
             Error::other(format!("cannot store states at {}: {error}", path.display()))
         };
-        fs::create_dir_all(folder).map_err(|error| at(folder, &error))?;
+        DirBuilder::new().recursive(true).mode(0o700).create(folder).map_err(|error| at(folder, &error))?;
         let path = folder.join(".lock");
         let lock = OpenOptions::new().create(true).truncate(false).write(true).mode(0o600).open(&path);
         let lock = lock.map_err(|error| at(&path, &error))?;
         flock(&lock, FlockOperation::NonBlockingLockExclusive)
-            .map_err(|_| at(folder, &"the folder is in use by another program. Give each program its own folder"))?;
+            .map_err(|_| at(folder, &"the folder is in use by another program. Stop that program, or give each program its own folder, for example with ODEON_DATA"))?;
         // The program may change its working directory later.
         let path = std::path::absolute(folder).map_err(|error| at(folder, &error))?;
         let group = GroupCommit::open(&path).map_err(|error| at(folder, &error))?;

@@ -13,7 +13,7 @@ mod scan;
 
 use crate::{
     backend::{BoxFuture, ListedState},
-    core::saves::SaveReceipt,
+    core::{ActorType, saves::SaveReceipt},
     error::{Error, Result},
 };
 use creations::Creations;
@@ -43,6 +43,8 @@ pub(super) struct LocalStates(Arc<Mutex<Store>>);
 struct Store {
     order: SaveOrder,
     place: Place,
+    /// Whether the program has accepted that its states end with it.
+    allows_memory: bool,
     index: StateIndex,
     creations: Creations,
 }
@@ -118,6 +120,29 @@ fn closed() -> Refusal {
 }
 
 impl LocalStates {
+    pub(super) fn allow_memory(&self) {
+        self.0.lock().allows_memory = true;
+    }
+
+    /// Refuses a durable actor if the program has chosen neither a folder nor memory for its states.
+    pub(super) fn check_storage(&self, kind: &ActorType, name: &str) -> Result {
+        if kind.durable().is_none() {
+            return Ok(());
+        }
+        let store = self.0.lock();
+        if store.allows_memory || !matches!(store.place, Place::Memory(_)) {
+            return Ok(());
+        }
+        let remedy = match kind.dynamic {
+            Some(_) => "Pass `states=FOLDER` to `odeon.local`, or `in_memory=True`",
+            None => "Call `keep_states_in(FOLDER)` on the system, or `in_memory()`",
+        };
+        Err(Error::StartFailed(format!(
+            "{name} is durable, but this system has no folder for its state. {remedy} if states may be lost when the \
+             program ends"
+        )))
+    }
+
     /// Stores states in the folder from now on. Returns the largest epoch in its files.
     pub(super) fn keep_in(&self, path: &Path) -> Result<u64> {
         let mut found = Vec::new();
@@ -222,7 +247,7 @@ impl LocalStates {
     /// Saves or deletes a state.
     pub(super) fn save(&self, StateSave { name, id, state, .. }: StateSave, receipt: SaveReceipt) {
         let mut store = self.0.lock();
-        let Store { order, place, index, creations } = &mut *store;
+        let Store { order, place, index, creations, .. } = &mut *store;
         let accepted = order.save(&name, id).inspect(|()| match &state {
             Some(state) => index.insert(&name, due_of(&state.0)),
             None => {
