@@ -22,7 +22,7 @@ from thespian.actors import Actor, ActorExitRequest, ChildActorExited
 
 import odeon
 from hosts import dev_cluster, until
-from odeon.thespian import _admin, _base, _mailbox, _settings, _worker
+from odeon.thespian import _admin, _base, _mailbox, _pool, _settings, _worker
 from odeon.thespian._protocol import Pickled
 from thespian_actors import (
     WAIT,
@@ -84,31 +84,59 @@ def test_each_actor_can_have_its_own_process_and_main_thread(start, tmp_path, pr
     until(lambda: not is_running(process))
 
 
-def test_actors_beyond_the_limit_share_processes_until_there_is_room(start, cluster, monkeypatch):
+def test_by_default_no_actor_shares_a_process_and_the_limit_is_an_error(start, monkeypatch):
+    monkeypatch.setattr(_settings, "OWN_PROCESSES", 2)
+    monkeypatch.setattr(_pool, "WORKERS_MAX", 8)
+    system = start(processes="")
+    created = [system.createActor(Puppet) for _ in range(8)]
+    processes = [call(system, actor, pid) for actor in created]
+    assert len(set(processes)) == 8
+    with pytest.raises(actors.ActorSystemFailure, match=r"new .*Puppet.*limit of 8.*ODEON_THESPIAN_PROCESSES=cores"):
+        system.createActor(Puppet)
+    system.tell(created[0], ActorExitRequest())
+    until(lambda: not is_running(processes[0]))
+    assert call(system, until(lambda: create_if_there_is_room(system)), pid) not in processes
+
+
+def create_if_there_is_room(system):
+    with contextlib.suppress(actors.ActorSystemFailure):
+        return system.createActor(Puppet)
+    return None
+
+
+def test_an_actor_is_refused_before_its_process_would_exhaust_the_machine(start, monkeypatch):
+    monkeypatch.setattr(_pool, "shortage", lambda _: "the machine's memory is used up")
+    with pytest.raises(actors.ActorSystemFailure, match=r"memory is used up.*ODEON_THESPIAN_PROCESSES=cores"):
+        start(processes="").createActor(Puppet)
+    system = start(processes="cores")
+    assert call(system, system.createActor(Puppet), pid)
+
+
+def test_with_auto_actors_beyond_the_limit_share_processes_until_there_is_room(start, monkeypatch):
     monkeypatch.setattr(_settings, "OWN_PROCESSES", 3)
-    system, cores = start(processes=""), len(os.sched_getaffinity(0))
+    system, cores = start(processes="auto"), len(os.sched_getaffinity(0))
     created = [system.createActor(Puppet) for _ in range(3 + 2 * cores)]
     processes = [call(system, actor, pid) for actor in created]
     assert [processes.count(process) for process in processes] == [1] * 3 + [2] * 2 * cores
-    until(lambda: cluster.log().count("3 actors have a process each") == 1)
     system.tell(created[0], ActorExitRequest())
     until(lambda: not is_running(processes[0]))
     assert call(system, system.createActor(Puppet), pid) not in processes
 
 
-@pytest.mark.parametrize("processes", ["", "each"])
-def test_by_default_an_actor_shares_a_process_if_no_new_one_can_start(start, monkeypatch, processes):
+@pytest.mark.parametrize("processes", ["", "auto"])
+def test_only_with_auto_an_actor_shares_a_process_if_no_new_one_can_start(start, monkeypatch, processes):
     run = _worker.run
     monkeypatch.setattr(_worker, "run", lambda *given: run(*given) if given[3] == 1 else os._exit(1))
     system = start(processes=processes)
     only = call(system, system.createActor(Puppet), pid)
-    with pytest.raises(actors.ActorSystemFailure, match="code 1") if processes else contextlib.nullcontext():
+    refused = pytest.raises(actors.ActorSystemFailure, match=r"code 1.*ODEON_THESPIAN_PROCESSES=cores")
+    with contextlib.nullcontext() if processes else refused:
         assert call(system, system.createActor(Puppet), pid) == only
 
 
 @pytest.mark.long
-def test_thousands_of_actors_run_with_the_default_settings(start, tmp_path):
-    system = start(processes="")
+def test_thousands_of_actors_run_in_shared_processes(start, tmp_path):
+    system = start(processes="auto")
     created = [system.createActor(Puppet) for _ in range(2000)]
     for number, actor in enumerate(created):
         call(system, actor, setattr, "farewell", tmp_path / str(number))

@@ -3,7 +3,7 @@
 from collections import Counter
 from dataclasses import replace
 
-from odeon.thespian._budget import affordable_processes
+from odeon.thespian._budget import affordable_processes, shortage
 from odeon.thespian._convention import Announcement, Convention, holder_type
 from odeon.thespian._limits import ACTORS_PER_WORKER
 from odeon.thespian._locations import Location, parse
@@ -102,3 +102,25 @@ def test_the_smallest_limit_of_the_enclosing_control_groups_bounds_the_processes
     assert write("proc/self/cgroup", "0::/a/b") == write("sys/fs/cgroup/a/b/memory.max", "max") > 20
     assert write("sys/fs/cgroup/a/memory.max", 240 << 20) == 20
     assert write("sys/fs/cgroup/pids.max", 100) == 6
+
+
+def test_a_shortage_names_the_limit_that_is_used_up_and_caches_count_as_free(tmp_path):
+    def write(name, text):
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        (tmp_path / name).write_text(f"{text}\n")
+
+    assert shortage(1, tmp_path) is None
+    write("proc/meminfo", "MemAvailable: 1000000 kB\nSwapFree: 0 kB\nHugePages_Total: 0")
+    assert shortage(10, tmp_path) is None
+    assert "the machine's memory" in shortage(100, tmp_path)
+    write("proc/self/cgroup", "0::/a/b")
+    write("sys/fs/cgroup/a/b/memory.max", "max")
+    write("sys/fs/cgroup/a/memory.max", 200 << 20)
+    write("sys/fs/cgroup/a/memory.current", 199 << 20)
+    write("sys/fs/cgroup/a/memory.stat", f"active_file {20 << 20}\ninactive_file {20 << 20}")
+    assert shortage(3, tmp_path) is None
+    assert "a/memory.max" in shortage(4, tmp_path)
+    write("sys/fs/cgroup/pids.max", 100)
+    write("sys/fs/cgroup/pids.current", 80)
+    assert shortage(1, tmp_path) is None
+    assert "pids.max" in shortage(2, tmp_path)

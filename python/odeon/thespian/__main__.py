@@ -7,8 +7,8 @@ Usage:
 The program uses the agent of this host, or the one whose socket is in ODEON_AGENT. Without either, it starts an agent.
 
 Environment:
-  ODEON_THESPIAN_PROCESSES   `auto` (the default) for a process each up to 256 actors, `each` for no sharing at all,
-                             or `cores` or a number for that many shared processes
+  ODEON_THESPIAN_PROCESSES   `each` (the default) for a process for each actor, `cores` or a number for that many
+                             shared processes, or `auto` to share processes beyond 256 actors
   ODEON_THESPIAN_NAMES       where a globalName is unique: `system` (the default) or `convention`"""
 
 import importlib.util

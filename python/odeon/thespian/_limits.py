@@ -3,7 +3,7 @@
 WORKERS_MAX = 1000
 """An agent accepts 1,024 clients, and the admin, the programs and the command line need some."""
 OWN_PROCESSES = 256
-"""By default, this many actors of a system have a process each, and further ones share processes."""
+"""With the setting `auto`, this many actors of a system have a process each, and further ones share processes."""
 SPARE_WORKERS, SPARE_WORKERS_MIN = 32, 3
 """The workers that are forked and connected in advance, while a system creates actors and otherwise."""
 ACTORS_PER_WORKER = 256

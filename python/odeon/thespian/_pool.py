@@ -13,6 +13,7 @@ from collections.abc import Callable, Iterable
 from dataclasses import dataclass, field
 
 from ._async_link import AsyncLink
+from ._budget import shortage
 from ._limits import ACTORS_PER_WORKER, SPARE_WORKERS, SPARE_WORKERS_MIN, SPARES_KEPT, SPARES_WAIT, WORKERS_MAX
 from ._link import log
 from ._protocol import Failure, Reason, Shutdown, Source, control
@@ -70,7 +71,6 @@ class Pool:
         self.workers: dict[int, Worker] = {}
         self._spares: deque[Worker] = deque()
         self._exclusive: set[Worker] = set()
-        self._has_logged_sharing = False
         self.keeps_spares, self._spares_wanted = True, 0
         self._next_step: asyncio.TimerHandle | None = None
         supervisor.setblocking(False)
@@ -84,7 +84,24 @@ class Pool:
             return worker
         if all(self._processes) and (running := self._share_running(cls, source, has_name)):
             return await self.acquire(cls, source, has_name, running)
-        raise Failure(Reason.SYSTEM, worker.exit)
+        raise self._refusal(cls, f"{worker.exit}, so the host may have reached its limit of processes or connections")
+
+    def _refusal(self, cls: str, cause: str) -> Failure:
+        text = f"cannot start a process for a new {cls}: {cause}"
+        if not self._processes.shared:
+            text += (
+                f". This system has {len(self._exclusive)} actors with a process each. Stop some of them, or set "
+                "ODEON_THESPIAN_PROCESSES=cores if the actors can share processes and their module variables"
+            )
+        return Failure(Reason.SYSTEM, text)
+
+    def _reached_limit(self) -> str | None:
+        """Describes the limit that allows no further process."""
+        if len(self.workers) >= WORKERS_MAX:
+            return f"the system has reached its limit of {WORKERS_MAX} worker processes"
+        if self._processes.shared:
+            return None
+        return shortage(1 + sum(not worker.is_settled.is_set() for worker in self.workers.values()))
 
     def _share_running(self, cls: str, source: Source | None, has_name: bool) -> Worker | None:
         """No new process could start, for example because other systems have used up the agent's connections."""
@@ -96,15 +113,10 @@ class Pool:
     def _choose(self, cls: str, source: Source | None, has_name: bool) -> Worker:
         own, shared = self._processes
         is_shared = shared > 0 and len(self._exclusive) >= own
-        if is_shared and own and not self._has_logged_sharing:
-            self._has_logged_sharing = True
-            log.warning(
-                "%d actors have a process each, so further ones share processes, with their module variables and "
-                "their crashes. Set ODEON_THESPIAN_PROCESSES=each to prevent that",
-                own,
-            )
         if is_shared and (found := choose(self._shared(has_name), shared, cls, source.digest if source else None)):
             return found
+        if not self._spares and (limit := self._reached_limit()):
+            raise self._refusal(cls, limit)
         worker = self._spares.popleft() if self._spares else self._fork()
         worker.source, worker.is_shared, worker.has_names = source, is_shared, has_name
         self._send_source(worker)
@@ -148,12 +160,10 @@ class Pool:
         self._spares_wanted = count
         count = min(count, len(self._spares) + SPARE_WORKERS_MIN - len(self._starting_spares()))
         wanted = min(count, self._processes.own - len(self._exclusive)) if self.keeps_spares else 0
-        while len(self._spares) < wanted and len(self.workers) < WORKERS_MAX:
+        while len(self._spares) < wanted and not self._reached_limit():
             self._spares.append(self._fork())
 
     def _fork(self) -> Worker:
-        if len(self.workers) >= WORKERS_MAX:
-            raise Failure(Reason.SYSTEM, f"the system has reached its limit of {WORKERS_MAX} worker processes")
         worker = Worker(next(self._numbers))
         self.workers[worker.number] = worker
         self._link.spawn(self._ask_supervisor(pickle.dumps((worker.number, self._admin, self._logger))))

@@ -20,7 +20,7 @@ class Processes(NamedTuple):
 
 
 def _processes() -> Processes:
-    value, cores = os.environ.get("ODEON_THESPIAN_PROCESSES") or "auto", len(os.sched_getaffinity(0))
+    value, cores = os.environ.get("ODEON_THESPIAN_PROCESSES") or "each", len(os.sched_getaffinity(0))
     own = min(OWN_PROCESSES, affordable_processes())
     named = {"auto": Processes(own, cores), "each": Processes(WORKERS_MAX, 0), "cores": Processes(0, cores)}
     if value in named:
