@@ -96,13 +96,21 @@ class AttemptRunner:
             running.add_done_callback(self._running.discard)
 
     async def _run(self, attempt: _native.Attempt) -> None:
+        try:
+            await self._run_and_clean_up(attempt)
+        finally:
+            attempt.note_cleaned_up()
+
+    async def _run_and_clean_up(self, attempt: _native.Attempt) -> None:
         declared, scope = FUNCTIONS[attempt.function()], attempt.scope()
         if (message := attempt.input(declared.message)) is None:
             return
         function = self.fakes.get(declared.input, declared.function)
         call = functools.partial(function, *(message, Task(self, attempt))[: _parameter_count(function)])
         if is_async(function):
-            running = _tasks.start(scope, _await(call, attempt), is_handler=True)
+            coroutine: Any = _await(call, attempt)
+            coroutine.__qualname__ = declared.function.__qualname__
+            running = _tasks.start(scope, coroutine, is_handler=True)
             running.add_done_callback(lambda _: attempt.fail("the attempt was cancelled", False))
         else:
             running = _tasks.detach(self._start_thread(declared, call, attempt))
@@ -113,6 +121,11 @@ class AttemptRunner:
             if not is_async(function):
                 running.cancel()
                 attempt.fail("the attempt was cancelled", False)
+        try:
+            await _tasks.cleaned_up(scope)
+        except asyncio.CancelledError:
+            scope.log_cut_cleanup(declared.function.__qualname__)
+            raise
 
     async def _start_thread(self, declared: TaskFunction, call: Callable[[], object], attempt: _native.Attempt) -> None:
         """A thread can outlive its attempt. Later attempts wait for it under their timeouts, so a hang is reported."""

@@ -197,9 +197,12 @@ class Context(Access):
         """Saves a message with this handler's changes. It takes effect exactly once in a durable receiver."""
         self._raw.deliver(to._raw, TYPES[type(message)], message)
 
-    def run_task(self, key: str, message: Message[Any]) -> None:
-        """Runs the `@odeon.task` for this message at least once, after the commit, unless the key has a task."""
-        self._raw.run_task(key, TYPES[type(message)], message)
+    def run_task(self, key: str, message: Message[Any]) -> bool:
+        """Runs the `@odeon.task` for this message at least once, after the commit.
+
+        Returns `False` and counts a skipped run if an unfinished task has this key. A failed task gives up its key.
+        """
+        return self._raw.run_task(key, TYPES[type(message)], message)
 
     def cancel_task(self, key: str) -> None:
         """Cancels the task with this key, if there is one. The actor gets no message about it."""

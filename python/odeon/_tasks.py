@@ -17,7 +17,7 @@ from ._loop import wait
 T = TypeVar("T")
 
 _CLEANUP_SECONDS = 1.0
-"""How long cancelled tasks may take to finish."""
+"""How long an actor that stops waits for its cancelled tasks."""
 
 _owned: dict[int, dict[asyncio.Future[Any], _native.TaskGuard | None]] = {}
 """The unfinished tasks that end with an instance, by the instance's id."""
@@ -27,6 +27,7 @@ _owned: dict[int, dict[asyncio.Future[Any], _native.TaskGuard | None]] = {}
 def _steps(scope: _native.Scope, coroutine: Coroutine[Any, Any, T], is_owned: bool) -> Generator[Any, None, T]:
     error: BaseException | None = None
     is_ending = False
+    is_cleaning_up = False
     while True:
         if is_owned and not is_ending and scope.has_ended():
             is_ending, error = True, error or asyncio.CancelledError()
@@ -34,6 +35,8 @@ def _steps(scope: _native.Scope, coroutine: Coroutine[Any, Any, T], is_owned: bo
         try:
             awaited = scope.clean_up(resume, error) if is_ending else scope.step(resume, error)
             if awaited is None and is_ending:
+                if is_cleaning_up:
+                    scope.log_cut_cleanup(getattr(coroutine, "__qualname__", "a coroutine"))
                 _close(scope, coroutine)
                 raise asyncio.CancelledError
             if awaited is None and scope.has_ended():
@@ -51,6 +54,7 @@ def _steps(scope: _native.Scope, coroutine: Coroutine[Any, Any, T], is_owned: bo
             if awaited is None:
                 yield from wait(scope.resumed()).__await__()
             else:
+                is_cleaning_up |= isinstance(error, asyncio.CancelledError)
                 error = None
                 yield awaited[0]
         except GeneratorExit:
@@ -101,7 +105,13 @@ def _cancel(scope: _native.Scope) -> list[asyncio.Future[Any]]:
 def end(scope: _native.Scope) -> None:
     """Cancels the tasks of an ended instance. Those that outlast the cleanup are woken again, which closes them."""
     if _cancel(scope):
-        asyncio.get_running_loop().call_later(_CLEANUP_SECONDS, end, scope)
+        asyncio.get_running_loop().call_later(scope.cleanup_seconds(), end, scope)
+
+
+async def cleaned_up(scope: _native.Scope) -> None:
+    """Waits until an ended instance has no tasks."""
+    while tasks := list(_owned.get(scope.instance_id(), ())):
+        await asyncio.wait(tasks)
 
 
 def cancel_and_wait(scope: _native.Scope, then: Callable[[], None]) -> None:

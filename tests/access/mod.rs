@@ -14,7 +14,7 @@ use std::{
 use tempfile::TempDir;
 
 /// The weakest token that opens each route: none, `read` or `full`.
-const ROUTES: [(&str, &str); 36] = [
+const ROUTES: [(&str, &str); 37] = [
     ("", "GET /"),
     ("", "GET /ui/"),
     ("", "GET /healthz"),
@@ -51,6 +51,7 @@ const ROUTES: [(&str, &str); 36] = [
     ("full", "POST /v1/tasks/cancel"),
     ("full", "POST /v1/deliveries/retry"),
     ("full", "POST /v1/deliveries/return"),
+    ("full", "POST /v1/deliveries/discard"),
 ];
 
 /// An agent whose tokens are `read` and `full`, in files of those names.

@@ -123,6 +123,8 @@ pub(crate) fn stage_stuck_work(overview: OverviewCheck) {
     let forced =
         http(&cluster.addresses[1], &format!("POST /v1/deliveries/return?actor={leaver}&id={id}&force=true"), "");
     assert_eq!((forced.0, &read(h1, &leaver, "Tally")["returned"]), (200, &json!([true])));
+    cluster.until_reported(&[("cancelled_deletion", "leaver", "one of its deliveries was returned to it")]);
+    h1.json(&["delete", "--dismiss", &leaver]);
     h1.json(&["reminders", "cancel", "probe.alarm/a", "ring"]);
     h1.json(&["stop", "--kill", "probe.single/stuck"]);
     ["large", "unsaved"]

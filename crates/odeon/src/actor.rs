@@ -39,6 +39,9 @@ pub trait Actor: Sized + Send + 'static {
     #[doc(hidden)]
     const ASYNC_HOOKS: AsyncHooks = AsyncHooks { stopping: true, returned: true, child_exited: true };
 
+    /// Whether [`Self::returned`] takes rejected deliveries. Otherwise they are kept for an operator. `#[actor]` sets this.
+    const HAS_RETURNED_HOOK: bool = true;
+
     /// Returns the options that this actor type declares.
     #[must_use]
     fn options() -> Options {

@@ -36,6 +36,8 @@ pub struct Activity {
     pub refused: BTreeMap<String, u64>,
     /// Some actors that have failed to write a table or have found it damaged, each with the error.
     pub table_errors: BTreeMap<String, String>,
+    /// How many calls of `run_task` have started nothing, because an unfinished task had their key.
+    pub skipped_runs: u64,
     /// The log lines of an attached worker, whose output the agent cannot read. Each can begin with a level such as `<4>`.
     pub log: Vec<String>,
     /// The CPU time that the actors have caused.

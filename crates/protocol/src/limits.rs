@@ -388,6 +388,14 @@ pub const OVERFLOW_ROOT_BYTES_MAX: usize = 6 << 20;
 ///
 /// It is four times as long as a cluster waits before it declares an unreachable host dead and discards the messages from that host.
 pub const DELIVERY_LINGERS: Duration = Duration::from_secs(120);
+/// The size of the rejected deliveries that an actor without a `returned` hook keeps. Further ones stay in its outbox, and fill that.
+pub const REJECTED_BYTES: usize = 256 << 10;
+/// The number of failed tasks that an actor without a handler for `TaskFailed` keeps after their key was used again, for each key.
+pub const FAILED_RUNS_PER_KEY: usize = 10;
+/// How long a Python task may clean up after its attempt was cancelled or has timed out.
+pub const ATTEMPT_CLEANUP: Duration = DEPLOY_GRACE;
+/// An actor that needs an operator runs at this interval to report that. This keeps it in the due index, through which it is listed.
+pub const REPORT_INTERVAL: Duration = Duration::from_secs(60);
 /// An actor with this many tasks, or with [`TASK_INPUTS_BYTES`] of their inputs, refuses the messages whose handlers are known to add tasks.
 pub const TASKS_PER_ACTOR: usize = 1024;
 /// See [`TASKS_PER_ACTOR`].

@@ -47,6 +47,10 @@ impl Attempt {
         Ok(Operation::until(None, self.0.get()?.ended()))
     }
 
+    fn note_cleaned_up(&self) -> PyResult<()> {
+        self.0.get().map(DynamicAttempt::note_cleaned_up)
+    }
+
     /// `kind` is `None` if the result is not a message.
     fn succeed(&self, kind: Option<MessageType>, result: &Bound<'_, PyAny>) -> PyResult<()> {
         let message = match kind {

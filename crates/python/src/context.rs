@@ -150,7 +150,7 @@ impl Context {
         })
     }
 
-    fn run_task(&self, key: &str, kind: &MessageType, message: &Bound<'_, PyAny>) -> PyResult<()> {
+    fn run_task(&self, key: &str, kind: &MessageType, message: &Bound<'_, PyAny>) -> PyResult<bool> {
         self.actor.get()?.run_task(key, kind.encode(message)?).map_err(exception)
     }
 

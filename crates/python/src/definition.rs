@@ -96,6 +96,7 @@ struct Definition {
     args: Codec,
     handlers: Vec<Handler>,
     tasks: Vec<TaskFunction>,
+    hooks: Py<PyAny>,
     state: Option<State>,
     instantiate: Py<PyAny>,
 }
@@ -165,8 +166,8 @@ pub(crate) struct ActorType {
 #[pymethods]
 impl ActorType {
     #[new]
-    fn new(definition: Definition) -> PyResult<Self> {
-        let Definition { options, args, handlers, tasks, state, instantiate } = definition;
+    fn new(py: Python<'_>, definition: Definition) -> PyResult<Self> {
+        let Definition { options, args, handlers, tasks, hooks, state, instantiate } = definition;
         args.check_sendable()?;
         let class: &'static Class = Box::leak(Box::new(Class { args, handlers, state, instantiate }));
         let handler =
@@ -180,6 +181,7 @@ impl ActorType {
             handlers: class.handlers.iter().map(handler).collect(),
             tasks: tasks.into_iter().map(TaskFunction::for_runtime).collect(),
             async_hooks: AsyncHooks { stopping: true, returned: true, child_exited: true },
+            has_returned_hook: hooks.bind(py).contains("returned")?,
             factory: Box::new(move |context| PythonInstance::create(class, context)),
         });
         Ok(Self { kind: kind.map_err(PyValueError::new_err)?, args, state: class.state.as_ref() })

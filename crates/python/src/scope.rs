@@ -49,6 +49,14 @@ impl Scope {
         self.0.get()?.clean_up(|| Ok((function.call1((argument,))?,))).transpose()
     }
 
+    fn cleanup_seconds(&self) -> PyResult<f64> {
+        Ok(self.0.get()?.cleanup_duration().as_secs_f64())
+    }
+
+    fn log_cut_cleanup(&self, function: &str) -> PyResult<()> {
+        self.0.get().map(|scope| scope.log_cut_cleanup(function))
+    }
+
     fn enter(&self, function: &Bound<'_, PyAny>) -> PyResult<()> {
         self.0.get()?.enter(|| function.call0()).map(drop)
     }

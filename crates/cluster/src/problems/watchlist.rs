@@ -11,7 +11,8 @@ use odeon_protocol::{
 };
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-const SUSPECTS_MAX: usize = 3 * PROBLEMS_PER_KIND_MAX;
+/// There is room for each of the six kinds of stuck or unresolved work, and for new suspects.
+const SUSPECTS_MAX: usize = 7 * PROBLEMS_PER_KIND_MAX;
 /// Few large states are watched, because each check reads them.
 const LARGE_MAX: usize = 4;
 /// A suspect without a problem stays for this long, because its save may still be in flight.
@@ -69,7 +70,12 @@ impl Watchlist {
     pub fn check(&mut self, name: &str, state: &[u8], now: UnixMillis) {
         let Some((added, problems)) = self.suspects.get_mut(name) else { return };
         *problems = work::of_state(name, state, self.wake_errors.get(name).map(|(_, error)| &**error), now);
-        if problems.is_empty() && now >= after(*added, SUSPECTED_FOR) {
+        let is_settled = now >= after(*added, SUSPECTED_FOR);
+        let kinds = Vec::from_iter(problems.iter().map(|problem| problem.kind));
+        // Problems that wait for an operator must not occupy the places of other kinds. An actor that leaves is named again later.
+        let is_surplus =
+            |kind: &ProblemKind| self.problems().filter(|other| other.kind == *kind).count() > PROBLEMS_PER_KIND_MAX;
+        if is_settled && kinds.iter().all(is_surplus) {
             self.suspects.remove(name);
         }
     }
@@ -83,6 +89,20 @@ impl Watchlist {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::workflow::{CancellationCause, CancelledDeletion, WorkflowRecord};
+
+    #[test]
+    fn many_problems_of_one_kind_leave_room_for_others() {
+        let mut state = Vec::new();
+        odeon_protocol::shape::begin_state(&mut state);
+        let cancelled_deletion = Some(CancelledDeletion { cause: CancellationCause::Returned, at: 0 });
+        WorkflowRecord { cancelled_deletion, ..WorkflowRecord::default() }.append_to(&mut state);
+        let mut list = Watchlist::default();
+        (0..1000).for_each(|number| list.suspect(&format!("t/{number}"), 0));
+        list.begin_checks(60_000).iter().for_each(|name| list.check(name, &state, 60_000));
+        assert_eq!(list.begin_checks(60_000).len(), PROBLEMS_PER_KIND_MAX);
+        assert_eq!(list.problems().count(), PROBLEMS_PER_KIND_MAX);
+    }
 
     #[test]
     fn the_list_is_bounded_and_makes_room_when_a_problem_ends() {

@@ -17,7 +17,8 @@ pub fn of_state(name: &str, state: &[u8], wake_error: Option<&str>, now: UnixMil
     let wake_error = wake_error.map(|error| format!("the actor cannot run: {error}"));
     let work = [delivery, reminder, task, deletion].map(|find| find(name, &record, wake_error.as_deref()));
     let stuck = work.into_iter().flatten().filter(|problem| after(problem.since, WORK_STUCK) <= now);
-    stuck.chain(large(name, size_of_fields(state))).collect()
+    let unresolved = [rejected(name, &record), cancelled_deletion(name, &record)];
+    stuck.chain(unresolved.into_iter().flatten()).chain(large(name, size_of_fields(state))).collect()
 }
 
 fn delivery(name: &str, record: &WorkflowRecord, wake_error: Option<&str>) -> Option<Problem> {
@@ -38,6 +39,35 @@ fn delivery(name: &str, record: &WorkflowRecord, wake_error: Option<&str>) -> Op
         remedy(name, "deliveries return", &id.to_string(), wake_error.is_none())
     };
     Some(Problem::new(ProblemKind::StuckDelivery, name, cause, remedy).since(record.since(delivery.made_at)))
+}
+
+fn rejected(name: &str, record: &WorkflowRecord) -> Option<Problem> {
+    let (id, rejected) = record.rejected.first_key_value()?;
+    let cause = format!(
+        "the delivery of {} from {name} to {} was rejected{}, and no `returned` hook has taken it: {}",
+        rejected.message.name,
+        rejected.receiver(),
+        and_more(record.rejected.len() - 1),
+        rejected.rejection.text
+    );
+    let effect = if rejected.rejection.may_have_run { "It may have changed the receiver. " } else { "" };
+    let remedy = format!(
+        "{effect}Send it again with `odeon deliveries retry {0} {id}`, drop it with `odeon deliveries discard {0} {id}`, or deploy a \
+         `returned` hook that takes it",
+        quoted(name)
+    );
+    Some(Problem::new(ProblemKind::RejectedDelivery, name, cause, remedy).since(rejected.at))
+}
+
+fn cancelled_deletion(name: &str, record: &WorkflowRecord) -> Option<Problem> {
+    let cancelled = record.cancelled_deletion.as_ref()?;
+    let cause = format!("the deletion of {name} was cancelled, because {}", cancelled.cause);
+    let remedy = format!(
+        "It may hold something of value, so see `odeon inspect {0}`. Then run `odeon delete {0}`, or keep it with \
+         `odeon delete --dismiss {0}`",
+        quoted(name)
+    );
+    Some(Problem::new(ProblemKind::CancelledDeletion, name, cause, remedy).since(cancelled.at))
 }
 
 /// Returns the problem of deliveries that are all still in the backlog.
@@ -68,7 +98,12 @@ fn task(name: &str, record: &WorkflowRecord, wake_error: Option<&str>) -> Option
     let (key, task) = stuck.clone().min_by_key(|(_, task)| (task.result().is_some(), task.made_at))?;
     let (attempts, others) = (many(task.attempts as usize, "attempt"), and_more(stuck.count() - 1));
     let why = wake_error.or(task.error.as_deref())?;
-    let cause = format!("the task {key:?} of {name} is stuck after {attempts}{others}: {why}");
+    let status = if task.has_failed() { "has failed" } else { "is stuck" };
+    let skipped = match task.skipped_runs {
+        0 => String::new(),
+        count => format!(", and has prevented {}", many(count as usize, "later run")),
+    };
+    let cause = format!("the task {key:?} of {name} {status} after {attempts}{skipped}{others}: {why}");
     // Cancelling a task that has succeeded would discard its result.
     let remedy = if task.result().is_some() && wake_error.is_none() {
         format!(

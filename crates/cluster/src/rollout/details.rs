@@ -162,7 +162,7 @@ impl<'a> DetailScan<'a> {
         let record = WorkflowRecord::of_state(state).ok()??;
         let own = record.own_messages().map(|message| (message, Some(type_name)));
         // An outbox does not record the types of its receivers.
-        let deliveries = record.outbox.values().filter_map(|of| Some((of.message.as_ref()?, None)));
+        let deliveries = record.sent_messages().map(|(_, message)| (message, None));
         let found = own.chain(deliveries).filter_map(|(message, receiver)| {
             let (role, shape) = (ValueRole::Message(message.type_id), record.shape_of(message)?);
             let (receiver, _) =

@@ -50,9 +50,8 @@ impl<'a> MessageScan<'a> {
     /// Checks the messages for this type in the record of an actor whose type is `owner`.
     pub(super) fn check(&mut self, owner: &str, record: &WorkflowRecord) -> BTreeSet<MessageLoss> {
         let own = record.own_messages().filter(|_| owner == self.type_name);
-        let deliveries = record.outbox.values().filter_map(|delivery| {
-            delivery.message.as_ref().filter(|message| self.may_receive(&delivery.receiver(), message))
-        });
+        let deliveries =
+            record.sent_messages().filter_map(|(to, message)| self.may_receive(&to, message).then_some(message));
         let mut losses = BTreeSet::new();
         for message in Vec::from_iter(own.chain(deliveries)) {
             let key = (message.type_id, message.value.fingerprint);

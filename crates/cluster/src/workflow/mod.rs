@@ -5,6 +5,7 @@
 //! | [`outbox`] | the sender's side of a delivery: when to send, to repeat, to give up and to release |
 //! | [`receipts`] | the receiver's side: recognizing repeats and keeping the order |
 //! | [`overflow`] | stores the deliveries and receipts that do not fit into the record |
+//! | [`deletion`] | the beginning and the cancellation of a deletion |
 //! | [`reminders`] | schedules, retries and expiry |
 //! | [`tasks`] | the attempts and outcomes of durable tasks |
 //! | [`crashes`] | backoff for work that crashes its process |
@@ -39,9 +40,12 @@
 //! - **WF-9.** Each attempt of a task begins only after the record that announces it is committed.
 //! - **WF-10.** A task is removed in the same commit as the effect of the handler for its outcome.
 //! - **WF-11.** A delivery in the backlog is sent only after its move to the record is committed. So a stored backlog is never in doubt.
+//! - **WF-12.** A rejected delivery leaves the record only for the `returned` hook, or at an operator's request.
+//! - **WF-13.** The crash of a worker counts as a task's attempt only if no other suspected task was running in that worker.
 
 pub mod clock;
 pub mod crashes;
+pub mod deletion;
 pub mod outbox;
 pub mod overflow;
 pub mod receipts;

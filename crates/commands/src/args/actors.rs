@@ -65,6 +65,9 @@ pub(crate) struct DeleteArgs {
     /// Discard the actor's unfinished deliveries and tasks instead of waiting for them. They may be lost.
     #[arg(long)]
     pub(crate) force: bool,
+    /// Keep an actor whose deletion was cancelled, and stop reporting that as a problem.
+    #[arg(long, conflicts_with_all = ["type_name", "force"])]
+    pub(crate) dismiss: bool,
 }
 
 #[derive(Debug, Args)]
@@ -101,7 +104,7 @@ pub(crate) enum ReminderCommand {
 pub(crate) struct DeliveriesArgs {
     #[command(subcommand)]
     pub(crate) command: Option<DeliveryCommand>,
-    /// Only those that are at least 15 seconds old.
+    /// Only those that were rejected, or are at least 15 seconds old.
     #[arg(long)]
     pub(crate) stuck: bool,
     /// At most this many.
@@ -111,13 +114,10 @@ pub(crate) struct DeliveriesArgs {
 
 #[derive(Debug, Subcommand)]
 pub(crate) enum DeliveryCommand {
-    /// Attempt a delivery now, without waiting for its backoff.
-    Retry {
-        /// The sender's global name.
-        sender: String,
-        /// The delivery's id.
-        id: DeliveryId,
-    },
+    /// Attempt a delivery now, without waiting for its backoff. One that was rejected is sent again, under a new id.
+    Retry(SelectedDeliveries),
+    /// Remove a delivery that was rejected. Its message is lost.
+    Discard(SelectedDeliveries),
     /// Give a delivery to its sender's `returned` hook.
     ///
     /// If an attempt may have arrived, the receiver first has to confirm that the delivery has not taken effect.
@@ -130,6 +130,18 @@ pub(crate) enum DeliveryCommand {
         #[arg(long)]
         force: bool,
     },
+}
+
+#[derive(Debug, Args)]
+pub(crate) struct SelectedDeliveries {
+    /// The sender's global name.
+    pub(crate) sender: String,
+    /// The delivery's id.
+    #[arg(required_unless_present = "all", conflicts_with = "all")]
+    pub(crate) id: Option<DeliveryId>,
+    /// All rejected deliveries of the sender.
+    #[arg(long)]
+    all: bool,
 }
 
 #[derive(Debug, Args)]

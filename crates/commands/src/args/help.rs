@@ -107,6 +107,7 @@ const EXAMPLES: &[&str] = &[
     "deliveries --stuck",
     "deliveries retry bank.account/ann 12-3",
     "deliveries return bank.account/ann 12-3",
+    "deliveries discard bank.account/ann 12-3",
     "actors --sort mailbox --limit 10 # the fullest mailboxes",
     "names --type shop.cart --search ann",
     "types shop.cart",

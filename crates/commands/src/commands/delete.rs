@@ -1,12 +1,16 @@
 //! `odeon delete`: deletes one actor, or all actors of a type.
 
+use super::saved_work::intervene;
 use crate::{
     args::DeleteArgs,
     client::{AgentClient, address},
     failure::{CommandFailure, CommandOutcome, ExitStatus},
     output,
 };
-use odeon_protocol::api::{Page, request};
+use odeon_protocol::{
+    api::{Page, request},
+    workflow::Intervention,
+};
 use serde_json::json;
 use std::io::{self, IsTerminal};
 use tokio::task::JoinSet;
@@ -17,6 +21,9 @@ const FAILURES_SHOWN: u64 = 10;
 
 pub(crate) async fn run(client: &AgentClient, args: DeleteArgs, as_json: bool) -> CommandOutcome {
     let deleted = match (args.name, args.type_name) {
+        (Some(name), _) if args.dismiss => {
+            return intervene(client, (&name, Intervention::DismissDeletion), "the actor is kept", as_json).await;
+        }
         (Some(name), _) => delete_one(client, name, args.force).await?,
         (None, type_name) => delete_type(client, &type_name.unwrap_or_default(), args.yes, args.force).await?,
     };

@@ -1,4 +1,4 @@
-//! `odeon deliveries`: lists the unfinished deliveries of all durable actors, and retries or returns one.
+//! `odeon deliveries`: lists the unfinished deliveries of all durable actors, and retries, returns or discards them.
 
 use super::saved_work::{fetch_rows, intervene};
 use crate::{
@@ -16,8 +16,20 @@ use std::{cmp::Reverse, num::NonZeroUsize};
 pub(crate) async fn run(client: &AgentClient, args: DeliveriesArgs, as_json: bool) -> CommandOutcome {
     let (sender, intervention, done) = match args.command {
         None => return list(client, args.stuck, args.limit, as_json).await,
-        Some(DeliveryCommand::Retry { sender, id }) => {
-            (sender, Intervention::RetryDelivery(id), format!("the delivery {id} is being retried"))
+        Some(DeliveryCommand::Retry(selected)) => match selected.id {
+            Some(id) => {
+                (selected.sender, Intervention::RetryDelivery(id), format!("the delivery {id} is being retried"))
+            }
+            None => {
+                (selected.sender, Intervention::RetryRejected, "its rejected deliveries are being retried".to_owned())
+            }
+        },
+        Some(DeliveryCommand::Discard(selected)) => {
+            let done = match selected.id {
+                Some(id) => format!("the delivery {id} was discarded"),
+                None => "its rejected deliveries were discarded".to_owned(),
+            };
+            (selected.sender, Intervention::DiscardRejected(selected.id), done)
         }
         Some(DeliveryCommand::Return { sender, id, force }) => {
             (sender, Intervention::ReturnDelivery { id, force }, format!("the delivery {id} was returned"))
@@ -44,5 +56,6 @@ async fn list(client: &AgentClient, stuck: bool, limit: Option<NonZeroUsize>, as
 fn cells(row: DeliveryRow) -> Vec<String> {
     let age = row.age_ms.map(|age| output::span(age / 1000));
     let [age, error] = [age, row.error].map(|cell| cell.unwrap_or_else(|| "-".to_owned()));
-    vec![row.sender, row.id, row.receiver, row.message, age, row.failures.to_string(), error]
+    let failures = if row.rejected { "rejected".to_owned() } else { row.failures.to_string() };
+    vec![row.sender, row.id, row.receiver, row.message, age, failures, error]
 }

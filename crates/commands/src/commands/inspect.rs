@@ -90,6 +90,10 @@ fn reminders(workflow: &WorkflowDetail) -> Vec<String> {
 
 fn deliveries(workflow: &WorkflowDetail) -> Vec<String> {
     let line = |row: &DeliveryRow| {
+        if row.rejected {
+            let why = row.error.as_deref().unwrap_or_default();
+            return format!("{} to {} ({}) was rejected: {why}", row.message, row.to, row.id);
+        }
         let age = row.age_ms.map(|age| format!(" ({}, made {} ago)", row.id, output::span(age / 1000)));
         format!(
             "{} to {}{}{}",
@@ -103,11 +107,12 @@ fn deliveries(workflow: &WorkflowDetail) -> Vec<String> {
 }
 
 fn tasks(workflow: &WorkflowDetail) -> Vec<String> {
-    let line = |TaskRow { key, message, id, status, attempts, age_ms, retry_at, error, .. }: &TaskRow| {
+    let line = |TaskRow { key, message, id, status, attempts, age_ms, retry_at, error, skipped_runs, .. }: &TaskRow| {
         let retry = retry_at.map(|at| format!(", continues at {}", output::utc(at))).unwrap_or_default();
         let error = error.as_ref().map(|error| format!(". Last error: {error}")).unwrap_or_default();
         let (status, age) = (status.describe(), output::span(age_ms / 1000));
-        format!("{key}: {message} ({id}, made {age} ago), attempt {attempts}, {status}{retry}{error}")
+        let skipped = if *skipped_runs > 0 { format!(", skipped runs: {skipped_runs}") } else { String::new() };
+        format!("{key}: {message} ({id}, made {age} ago), attempt {attempts}, {status}{retry}{skipped}{error}")
     };
     workflow.tasks.iter().map(line).chain(more(workflow.tasks.len(), workflow.task_count)).collect()
 }
@@ -124,6 +129,7 @@ fn more(shown: usize, total: usize) -> Option<String> {
 fn other_workflow_facts(workflow: &WorkflowDetail) -> Vec<String> {
     let facts = [
         workflow.deleting.then(|| "it is deleted as soon as its deliveries and tasks have finished".to_owned()),
+        workflow.deletion_cancelled.as_ref().map(|cause| format!("its deletion was cancelled, because {cause}")),
         workflow.expires.map(|at| format!("it expires at {} unless it receives a message", output::utc(at))),
         (workflow.receipts > 0).then(|| format!("receipts of deliveries: {}", workflow.receipts)),
         (workflow.idempotency_keys > 0).then(|| format!("idempotency keys: {}", workflow.idempotency_keys)),

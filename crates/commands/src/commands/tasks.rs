@@ -36,7 +36,7 @@ async fn list(client: &AgentClient, TasksArgs { type_name, limit, .. }: TasksArg
         let scope = type_name.map(|name| format!(" in actors of the type {name}"));
         output::line(format!("no unfinished tasks{}", scope.unwrap_or_default()));
     } else {
-        let heads = ["NAME", "KEY", "TASK", "STATUS", "AGE", "ATTEMPTS", "RETRY", "ERROR"];
+        let heads = ["NAME", "KEY", "TASK", "STATUS", "AGE", "ATTEMPTS", "SKIPPED", "RETRY", "ERROR"];
         output::table(&heads, &Vec::from_iter(rows.into_iter().map(cells)));
     }
     Ok(())
@@ -45,5 +45,16 @@ async fn list(client: &AgentClient, TasksArgs { type_name, limit, .. }: TasksArg
 fn cells(row: TaskRow) -> Vec<String> {
     let (age, error) = (output::span(row.age_ms / 1000), row.error.unwrap_or_else(|| "-".to_owned()));
     let retry = row.retry_at.map_or_else(|| "-".to_owned(), output::utc);
-    vec![row.name, row.key, row.message, row.status.describe().to_owned(), age, row.attempts.to_string(), retry, error]
+    let status = row.status.describe().to_owned();
+    vec![
+        row.name,
+        row.key,
+        row.message,
+        status,
+        age,
+        row.attempts.to_string(),
+        row.skipped_runs.to_string(),
+        retry,
+        error,
+    ]
 }

@@ -35,6 +35,7 @@ pub(super) fn write(options: &ActorOptions, block: &Block) -> TokenStream {
     let hooks = block.hooks.iter().map(hook);
     let [stopping, returned, child_exited] = ["stopping", "returned", "child_exited"]
         .map(|name| block.hooks.iter().any(|hook| hook.name == name && hook.is_async));
+    let has_returned_hook = block.hooks.iter().any(|hook| hook.name == "returned");
     let handlers = block.handlers.iter().map(|handler| {
         let (conditions, message) = (handler.conditions(), &handler.message);
         let add = quote_spanned!(located(message.span())=> table.add::<#message>(););
@@ -59,6 +60,7 @@ pub(super) fn write(options: &ActorOptions, block: &Block) -> TokenStream {
             #names
             const ASYNC_HOOKS: ::odeon::hidden::AsyncHooks =
                 ::odeon::hidden::AsyncHooks { stopping: #stopping, returned: #returned, child_exited: #child_exited };
+            const HAS_RETURNED_HOOK: bool = #has_returned_hook;
 
             fn options() -> ::odeon::Options {
                 ::odeon::Options::default() #options

@@ -118,6 +118,7 @@ fn routes(shared: Arc<HttpState>) -> Router {
         .route("/v1/deliveries", get(queries::deliveries))
         .route("/v1/deliveries/retry", post(workflows::retry_delivery))
         .route("/v1/deliveries/return", post(workflows::return_delivery))
+        .route("/v1/deliveries/discard", post(workflows::discard_delivery))
         .route("/v1/stats", get(|state| answer(state, OperatorCommand::Stats)))
         .route("/v1/logs", get(|state, query| queries::recent(state, query, OperatorCommand::Logs)))
         .route("/v1/events", get(|state, query| queries::recent(state, query, OperatorCommand::Events)))

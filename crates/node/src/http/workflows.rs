@@ -1,4 +1,4 @@
-//! The routes that retry, return or cancel a delivery, a reminder or a task.
+//! The routes that retry, return, discard or cancel a delivery, a reminder or a task.
 
 use super::{Caller, HttpError, HttpState, bad_query, switch};
 use axum::{
@@ -49,6 +49,15 @@ pub(super) async fn return_delivery(
 ) -> Outcome {
     let (id, force) = (given.id()?, switch("force", given.force.as_deref())?);
     intervene(&shared, caller, given.actor, Intervention::ReturnDelivery { id, force }).await
+}
+
+pub(super) async fn discard_delivery(
+    State(shared): State<Arc<HttpState>>,
+    Extension(caller): Extension<Caller>,
+    Query(given): Query<Parameters>,
+) -> Outcome {
+    let intervention = Intervention::DiscardRejected(Some(given.id()?));
+    intervene(&shared, caller, given.actor, intervention).await
 }
 
 pub(super) async fn retry_reminder(

@@ -60,5 +60,9 @@ fn command_of(intervention: &Intervention) -> String {
         Intervention::CancelReminder(key) => format!("reminders cancel {key}"),
         Intervention::RetryTask(key) => format!("tasks retry {key}"),
         Intervention::CancelTask(key) => format!("tasks cancel {key}"),
+        Intervention::RetryRejected => "deliveries retry --all".to_owned(),
+        Intervention::DiscardRejected(Some(id)) => format!("deliveries discard {id}"),
+        Intervention::DiscardRejected(None) => "deliveries discard --all".to_owned(),
+        Intervention::DismissDeletion => "delete --dismiss".to_owned(),
     }
 }

@@ -199,6 +199,8 @@ metrics! {
     counter actors_reactivated,
     /// Attempts of this host, while it leads, to wake an actor whose reminder, delivery or expiry is due.
     counter actors_woken,
+    /// Calls of `run_task` that started nothing, because an unfinished task had their key.
+    counter task_runs_skipped,
     /// How many seconds ago the oldest unfinished reminder, delivery or expiry became due. Take the maximum over all hosts.
     gauge overdue_seconds,
     /// By how many seconds this host's clock differs from the voters' clocks, which it follows instead.

@@ -85,7 +85,7 @@ impl Workflows {
                      `odeon inspect {name}`. `odeon delete --force` discards the deliveries and tasks"
                 ),
             )),
-            // A returned delivery has cancelled the deletion.
+            // A returned or rejected delivery prevents the deletion.
             Reason::Failed => Err(Refusal::new(failure.reason, failure.text)),
             // Its worker is too old for the request.
             Reason::Unsupported if !has_work => self.stop(name).await,

@@ -8,7 +8,7 @@ use odeon_protocol::{
     api::{DeliveryRow, Page, ReminderRow, TaskRow},
     control::Refusal,
     erase::CollectTree,
-    limits::{CLOCK_SKEW_MAX, KEYS_PAGE_ENTRIES, WORK_STUCK},
+    limits::{CLOCK_SKEW_MAX, KEYS_PAGE_ENTRIES, REPORT_INTERVAL, WORK_STUCK},
 };
 use odeon_sys::task::boxed;
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
@@ -20,8 +20,8 @@ const READS_AT_ONCE: usize = 64;
 const ROWS_MAX: usize = 2048;
 /// Old work with fewer failures may have waited for a host, and have panicked only just now.
 const POISONED_FAILURES: u32 = 4;
-/// An actor with an outbox is due within this time, also on a host whose clock is ahead.
-const OUTBOX_DUE_WITHIN: Duration = CLOCK_SKEW_MAX.saturating_add(Duration::from_secs(15));
+/// An actor with an outbox or a rejected delivery is due within this time, also on a host whose clock is ahead.
+const OUTBOX_DUE_WITHIN: Duration = CLOCK_SKEW_MAX.saturating_add(REPORT_INTERVAL);
 /// The same for a task. A worker of release 0.1.2 postpones one for ten minutes.
 const TASK_DUE_WITHIN: Duration = CLOCK_SKEW_MAX.saturating_add(Duration::from_secs(600));
 
@@ -68,7 +68,8 @@ impl Workflows {
             DeliveryRow::all(name, record, now).filter(|row| !stuck || row.is_stuck()).collect()
         };
         let mut page = self.rows((None, after), workflow::after(now, OUTBOX_DUE_WITHIN), rows).await?;
-        self.add_wake_errors(page.items.iter_mut().map(|row| (&*row.sender, &mut row.error)).collect()).await;
+        let open = page.items.iter_mut().filter(|row| !row.rejected);
+        self.add_wake_errors(open.map(|row| (&*row.sender, &mut row.error)).collect()).await;
         Ok(page)
     }
 
@@ -91,8 +92,8 @@ impl Workflows {
             failures >= POISONED_FAILURES && error.as_ref().is_some_and(|error| error.contains("panicked: "))
         };
         let poisoned = |name: &str, record: &WorkflowRecord| {
-            let deliveries =
-                DeliveryRow::all(name, record, now).filter(|row| row.is_stuck() && is_panic(row.failures, &row.error));
+            let deliveries = DeliveryRow::all(name, record, now)
+                .filter(|row| !row.rejected && row.is_stuck() && is_panic(row.failures, &row.error));
             let mut reminders = ReminderRow::all(name, record).into_iter();
             let has_own =
                 reminders.any(|row| workflow::after(row.due, WORK_STUCK) <= now && is_panic(row.failures, &row.error));

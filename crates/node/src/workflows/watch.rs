@@ -12,8 +12,9 @@ use tokio::time::sleep;
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
 impl Workflows {
-    /// Takes the suspects in a worker's report.
+    /// Takes the suspects in a worker's report, and counts its skipped runs.
     pub(crate) fn suspect(&self, report: &Activity) {
+        self.metrics.task_runs_skipped.add(report.skipped_runs);
         let (now, mut watchlist) = (self.now(), self.watchlist.lock());
         report.delayed.iter().for_each(|name| watchlist.suspect(name, now));
         report.large.iter().for_each(|name| watchlist.suspect_large(name, now));
@@ -29,7 +30,8 @@ impl Workflows {
 
     /// Updates the metric with the age of the oldest work in the due index or on the watchlist.
     pub(super) fn publish_overdue(&self) {
-        let stuck = self.problems().into_iter().filter(|problem| problem.kind != ProblemKind::LargeState);
+        let not_due = [ProblemKind::LargeState, ProblemKind::RejectedDelivery, ProblemKind::CancelledDeletion];
+        let stuck = self.problems().into_iter().filter(|problem| !not_due.contains(&problem.kind));
         let oldest = stuck.map(|problem| problem.since).fold(self.oldest_due.load(Ordering::Relaxed), u64::min);
         self.metrics.overdue_seconds.set(self.now().saturating_sub(oldest) / 1000);
     }

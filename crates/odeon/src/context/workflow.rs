@@ -125,7 +125,7 @@ impl<A: Actor> Context<A> {
     /// order. A reply is discarded.
     ///
     /// If the receiver's handler returns an error, or if the receiver does not exist or cannot read the message, this actor's `returned` hook
-    /// is called once, so that it can compensate.
+    /// is called once, so that it can compensate. Without that hook, the delivery stays as a problem until an operator retries or discards it.
     ///
     /// # Panics
     ///
@@ -144,19 +144,22 @@ impl<A: Actor> Context<A> {
     /// The task is saved with this handler's changes, and starts after their commit. Its errors are retried with backoff. Its result or a
     /// [`TaskFailed`](crate::TaskFailed) arrives as a message, and takes effect exactly once.
     ///
-    /// If a task with this `key` is unfinished, it is left as it is, and this call does nothing.
+    /// Returns whether the task was added. If a task with this `key` is unfinished, it is left as it is, and the skipped run is counted.
+    /// A task that has failed gives up its key, and stays listed until its failure is handled. Use `started` instead of `start` if you
+    /// need the result, because `start` runs before the saved tasks are loaded.
     ///
     /// # Panics
     ///
     /// Panics if the actor has no global name, and if the input cannot be serialized.
-    pub fn run_task<M: Message>(&mut self, key: impl AsRef<str>, input: M)
+    pub fn run_task<M: Message>(&mut self, key: impl AsRef<str>, input: M) -> bool
     where
         A: TaskHandler<M>,
     {
-        workflow::stage(self.saves_for("a task"), Change::RunTask { key: key.as_ref().into(), input: stored(&input) });
+        workflow::stage_task(self.saves_for("a task"), key.as_ref(), stored(&input))
     }
 
-    /// Cancels the task with this key, if there is one. Its running attempt is dropped, and the actor gets no message about it.
+    /// Cancels the task with this key, if there is one. Its running attempt is dropped, and the actor gets no message about it. The
+    /// failed tasks that had this key are removed too.
     ///
     /// # Panics
     ///
@@ -168,7 +171,8 @@ impl<A: Actor> Context<A> {
     /// Deletes this actor after the current handler: its state, its reminders, its idempotency keys and its global name.
     ///
     /// The actor first finishes its deliveries and tasks, and refuses other messages meanwhile. The `stopping` hook of a durable actor does not run.
-    /// A later message to a reference from `named` creates a new actor.
+    /// A later message to a reference from `named` creates a new actor. A delivery that is rejected cancels the deletion, which is then
+    /// reported as a problem until the actor is deleted again.
     pub fn delete(&mut self) {
         untyped::delete(&self.cell.shared_any());
     }

@@ -3,8 +3,9 @@
 use super::{ActorContext, DynamicMessage, DynamicSystem, MessageType, Scope};
 use crate::task::{Task, TaskKind, TaskOptions};
 use odeon_cluster::workflow::tasks::{AttemptError, AttemptResult, ErrorKind};
+use parking_lot::Mutex;
 use std::sync::Arc;
-use tokio::sync::mpsc;
+use tokio::sync::{OwnedRwLockReadGuard, RwLock, mpsc};
 
 const QUEUED_MAX: usize = 256;
 
@@ -31,12 +32,19 @@ pub struct DynamicAttempt {
     /// It pauses with the actor, and ends with the attempt.
     pub scope: Scope,
     result: mpsc::Sender<AttemptResult>,
+    /// A share of [`AttemptQueue::running`].
+    running: Mutex<Option<OwnedRwLockReadGuard<()>>>,
 }
 
 impl DynamicAttempt {
     /// Reports that the function has ended. The result is ignored if the attempt has timed out or was cancelled.
     pub fn finish(&self, result: Result<Option<DynamicMessage>, AttemptError>) {
         drop(self.result.try_send(result.map(|message| message.map(DynamicMessage::into_sent))));
+    }
+
+    /// Reports that the attempt's code has finished its cleanup, so that a system that stops need not wait for it.
+    pub fn note_cleaned_up(&self) {
+        self.running.lock().take();
     }
 
     /// Waits until the runtime has taken the result, or no longer wants one.
@@ -46,20 +54,35 @@ impl DynamicAttempt {
     }
 }
 
-/// The attempts that the interpreter has not fetched yet.
-pub(crate) struct AttemptQueue(mpsc::Sender<DynamicAttempt>, tokio::sync::Mutex<mpsc::Receiver<DynamicAttempt>>);
+/// The attempts that the interpreter has not fetched yet, or has not finished.
+pub(crate) struct AttemptQueue {
+    sender: mpsc::Sender<DynamicAttempt>,
+    receiver: tokio::sync::Mutex<mpsc::Receiver<DynamicAttempt>>,
+    /// Each attempt holds it for reading, from when it is fetched until it has cleaned up.
+    running: Arc<RwLock<()>>,
+}
+
+impl AttemptQueue {
+    /// Waits until the interpreter has finished the attempts that it has fetched.
+    pub(crate) async fn cleaned_up(&self) {
+        drop(self.running.write().await);
+    }
+}
 
 impl Default for AttemptQueue {
     fn default() -> Self {
         let (sender, receiver) = mpsc::channel(QUEUED_MAX);
-        Self(sender, receiver.into())
+        Self { sender, receiver: receiver.into(), running: Arc::default() }
     }
 }
 
 impl DynamicSystem {
     /// Waits for the next attempt that has to run.
     pub async fn next_attempt(self) -> Option<DynamicAttempt> {
-        self.0.inner.tasks.for_interpreter.1.lock().await.recv().await
+        let queue = &*self.0.inner.tasks.for_interpreter;
+        let attempt = queue.receiver.lock().await.recv().await?;
+        *attempt.running.lock() = queue.running.clone().try_read_owned().ok();
+        Some(attempt)
     }
 }
 
@@ -90,8 +113,9 @@ impl Drop for ScopeEnd {
 async fn run(function: usize, input: Vec<u8>, task: Task) -> AttemptResult {
     let abandoned = || AttemptError::new(ErrorKind::Temporary, "the attempt has ended without a result");
     let (result, mut finished) = mpsc::channel(1);
-    let context = ScopeEnd(ActorContext::without_state(task.0.cell.upgrade().ok_or_else(abandoned)?));
+    let context = ScopeEnd(ActorContext::for_attempt(task.0.cell.upgrade().ok_or_else(abandoned)?));
     let (scope, system) = (Scope::new(context.0.clone(), None), task.0.system.clone());
-    drop(system.tasks.for_interpreter.0.send(DynamicAttempt { function, input, task, scope, result }).await);
+    let attempt = DynamicAttempt { function, input, task, scope, result, running: Mutex::default() };
+    drop(system.tasks.for_interpreter.sender.send(attempt).await);
     finished.recv().await.ok_or_else(abandoned)?
 }

@@ -25,7 +25,7 @@ use crate::{
     shape::WrittenAs,
 };
 use odeon_cluster::workflow::{after, millis, task_type_id};
-use odeon_protocol::{Address, frame::Codec};
+use odeon_protocol::{Address, frame::Codec, limits::ATTEMPT_CLEANUP};
 use std::{
     fmt,
     sync::{
@@ -52,15 +52,15 @@ struct Life {
 
 impl ActorContext {
     pub(super) fn new(cell: Arc<dyn AnyCell>) -> Self {
-        Self::with(cell.head().kind.durable().map(|_| Arc::default()), cell)
+        Self::with(cell.head().kind.durable().map(|_| Arc::default()), Cleanup::OF_INSTANCE, cell)
     }
 
-    /// Creates a context for code that cannot reach the actor's fields. It ends independently of the instance's own.
-    pub(super) fn without_state(cell: Arc<dyn AnyCell>) -> Self {
-        Self::with(None, cell)
+    /// Creates a context for the attempt of a task, which cannot reach the actor's fields. It ends independently of the instance's own.
+    pub(super) fn for_attempt(cell: Arc<dyn AnyCell>) -> Self {
+        Self::with(None, ATTEMPT_CLEANUP, cell)
     }
 
-    fn with(task_changes: Option<Arc<TaskChanges>>, cell: Arc<dyn AnyCell>) -> Self {
+    fn with(task_changes: Option<Arc<TaskChanges>>, cleanup: Duration, cell: Arc<dyn AnyCell>) -> Self {
         let epoch = cell.head().instance_epoch();
         Self(Arc::new(Life {
             task_changes,
@@ -68,7 +68,7 @@ impl ActorContext {
             epoch,
             instance: OnceLock::new(),
             has_ended: AtomicBool::new(false),
-            cleanup: Cleanup::new(),
+            cleanup: Cleanup::new(cleanup),
         }))
     }
 
@@ -273,13 +273,12 @@ impl ActorContext {
         self.saves("remind_cron").map(|saves| workflow::stage(saves, change))
     }
 
-    pub fn run_task(&self, key: &str, input: DynamicMessage) -> Result {
+    pub fn run_task(&self, key: &str, input: DynamicMessage) -> Result<bool> {
         let saves = self.saves("run_task")?;
         if self.head().kind.find_task(task_type_id(input.kind.type_id)).is_none() {
             return Err(self.misused("run_task", &format!("needs a task that takes {}", input.kind.name)));
         }
-        workflow::stage(saves, Change::RunTask { key: key.into(), input: input.into_sent() });
-        Ok(())
+        Ok(workflow::stage_task(saves, key, input.into_sent()))
     }
 
     pub fn cancel_task(&self, key: &str) -> Result {

@@ -30,6 +30,8 @@ pub struct ActorDefinition {
     pub tasks: Vec<DynamicTask>,
     /// The hooks that may await.
     pub async_hooks: AsyncHooks,
+    /// See [`Actor::HAS_RETURNED_HOOK`](crate::Actor::HAS_RETURNED_HOOK).
+    pub has_returned_hook: bool,
     /// Its state, if it is durable.
     pub state: Option<StateDefinition>,
     /// Creates its instances.

@@ -75,16 +75,18 @@ impl Turn {
 
 /// Decides whether the tasks of an ended instance may still clean up, for example to return a connection to its pool (DY-2).
 pub(super) struct Cleanup {
+    duration: Duration,
     until: AtomicU64,
     /// The gate's lapses when the instance last acted as the holder of its name.
     lapses: AtomicU64,
 }
 
 impl Cleanup {
-    const DURATION: Duration = Duration::from_secs(1);
+    /// It is short, because the tasks of an instance act as the holder of its name. Attempts may overlap anyway, so they get longer.
+    pub(super) const OF_INSTANCE: Duration = Duration::from_secs(1);
 
-    pub(super) const fn new() -> Self {
-        Self { until: AtomicU64::new(clock::NEVER), lapses: AtomicU64::new(0) }
+    pub(super) const fn new(duration: Duration) -> Self {
+        Self { duration, until: AtomicU64::new(clock::NEVER), lapses: AtomicU64::new(0) }
     }
 
     pub(super) fn note_holder(&self, head: &Head) {
@@ -92,7 +94,7 @@ impl Cleanup {
     }
 
     pub(super) fn begin(&self) {
-        self.until.fetch_min(clock::fine() + clock::nanos(Self::DURATION), Ordering::Relaxed);
+        self.until.fetch_min(clock::fine() + clock::nanos(self.duration), Ordering::Relaxed);
     }
 
     /// The tasks of an actor that stops gracefully clean up before it ends.
@@ -195,6 +197,24 @@ impl Scope {
     pub fn clean_up<T>(&self, code: impl FnOnce() -> T) -> Option<T> {
         let _acting = self.pass_gate().ok()?;
         self.actor.cleanup().is_allowed(self.actor.head()).then(|| self.enter(code))
+    }
+
+    /// Returns for how long cancelled tasks may clean up.
+    #[must_use]
+    pub fn cleanup_duration(&self) -> Duration {
+        self.actor.cleanup().duration
+    }
+
+    /// Logs that a cancelled task is closed before it has finished.
+    pub fn log_cut_cleanup(&self, function: &str) {
+        let actor = self.actor.head().label();
+        tracing::warn!(
+            %actor,
+            function,
+            "the cleanup of a cancelled task was cut short, because it took more than {:?}, or its process is stopping or has lost \
+             its lease. Shorten it, or move it into `odeon.detach`",
+            self.cleanup_duration()
+        );
     }
 
     fn pass_gate(&self) -> Result<Option<Acting<'_>>, Blocked> {

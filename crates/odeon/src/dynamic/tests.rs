@@ -60,6 +60,7 @@ async fn with_echo(test: impl AsyncFnOnce(&DynamicSystem, Reference, &Echo)) {
         args: ValueType::new("key", Type::Plain(Plain::U8)),
         handlers: vec![DynamicHandler { message: number(Plain::U8), reads: false, awaits: false }],
         async_hooks: AsyncHooks { stopping: false, returned: false, child_exited: false },
+        has_returned_hook: true,
         tasks: Vec::new(),
         state: None,
         factory: Box::new(move |_| Ok(instance.clone())),

@@ -23,6 +23,7 @@ impl SystemInner {
                 break;
             }
         }
+        within(STOP_GRACE / 2, self.tasks.for_interpreter.cleaned_up(), &self.tokio).await;
         self.await_relayed_replies().await;
         if let Some(sealed) = self.backend().seal() {
             within(STOP_GRACE / 10, sealed, &self.tokio).await;

@@ -63,7 +63,7 @@ impl Attempt {
             cell: Arc::downgrade(cell),
             system: cell.head().system.clone(),
             id: stored.id.to_string(),
-            key,
+            key: stored.former_key.clone().unwrap_or(key),
             actor: cell.head().label(),
             number: stored.attempts,
             turn: sibling.map_or_else(Arc::default, |sibling| sibling.task.0.turn.clone()),

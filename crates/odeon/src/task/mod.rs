@@ -115,7 +115,8 @@ impl fmt::Debug for Task {
 
 /// A task has used its attempts, has returned a [permanent](crate::Error::permanent) error, or was cancelled by an operator.
 ///
-/// If the actor has no handler for this message, the task stays and is reported, until an operator retries or cancels it.
+/// If the actor has no handler for this message, the task stays and is reported, until an operator retries or cancels it. It does not
+/// keep a later task from using its key.
 #[crate::message(name = "odeon.TaskFailed", internal)]
 #[derive(Clone, Debug, PartialEq, Eq)]
 #[non_exhaustive]

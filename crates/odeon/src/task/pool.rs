@@ -2,6 +2,7 @@
 
 use super::{TaskBody, TaskKind, limit::ConcurrencyLimit};
 use crate::dynamic::AttemptQueue;
+use odeon_cluster::workflow::tasks::suspects::PLACES;
 use odeon_protocol::{simulated, workflow::TaskId};
 use parking_lot::Mutex;
 use std::{
@@ -13,7 +14,10 @@ use std::{
         atomic::{AtomicU64, Ordering},
     },
 };
-use tokio::sync::OnceCell;
+use tokio::sync::{OnceCell, OwnedSemaphorePermit, Semaphore};
+
+/// The maximum size of [`TaskPool::survived`]. A task that is missing there only counts as a suspect.
+const SURVIVED_MAX: usize = 1 << 16;
 
 /// See the module documentation.
 #[derive(Default)]
@@ -26,12 +30,43 @@ pub(crate) struct TaskPool {
     /// The replacements that a test has set, by the name of their input.
     pub(crate) fakes: Mutex<BTreeMap<&'static str, TaskBody>>,
     pub(crate) for_interpreter: LazyLock<AttemptQueue>,
+    /// The places for the tasks that may be crashing their worker.
+    places: Places,
+    /// The tasks whose actor has crashed during an attempt, which this process has survived.
+    survived: Mutex<BTreeSet<u128>>,
     /// Ids are hashes of a counter under this random key.
     id_key: RandomState,
     ids: AtomicU64,
 }
 
+struct Places(Arc<Semaphore>);
+
+impl Default for Places {
+    fn default() -> Self {
+        Self(Arc::new(Semaphore::new(PLACES as usize)))
+    }
+}
+
 impl TaskPool {
+    /// Takes some of the places for suspected tasks, if that many are free.
+    pub(crate) fn take_places(&self, count: u32) -> Option<OwnedSemaphorePermit> {
+        self.places.0.clone().try_acquire_many_owned(count).ok()
+    }
+
+    /// Records that this process has outlived an actor with an active task.
+    pub(crate) fn note_survived(&self, task: TaskId) {
+        let mut survived = self.survived.lock();
+        if survived.len() >= SURVIVED_MAX {
+            survived.pop_first();
+        }
+        survived.insert(task.0);
+    }
+
+    /// Returns whether [`Self::note_survived`] was called for a task, and forgets that.
+    pub(crate) fn take_survived(&self, task: TaskId) -> bool {
+        self.survived.lock().remove(&task.0)
+    }
+
     pub(crate) fn new_id(&self) -> TaskId {
         // A forked process inherits the source of its keys.
         let unique = (self.ids.fetch_add(1, Ordering::Relaxed), crate::core::clock::fine());

@@ -30,4 +30,5 @@ mod tables;
 mod tasks;
 mod test_kit;
 mod topics;
+mod unresolved;
 mod watch;

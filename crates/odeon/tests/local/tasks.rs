@@ -158,6 +158,22 @@ async fn a_task_continues_after_crashes_and_stops_without_a_message() {
 }
 
 #[tokio::test]
+async fn crashes_of_the_actor_that_its_process_survives_never_count_as_attempts() {
+    let test = Fixture::new();
+    test.call("k", Behaviour::Takes(20)).await;
+    for attempt in 1..=6 {
+        assert_eq!(test.attempts_and_ids(), (attempt, 1));
+        test.system.crash(&test.caller).await;
+        for _ in 0..60 {
+            if test.attempts_and_ids().0 == attempt {
+                test.system.advance(Duration::from_secs(1)).await;
+            }
+        }
+    }
+    assert_eq!(test.outcomes_after(20).await, ["k"]);
+}
+
+#[tokio::test]
 async fn each_kind_of_failure_arrives_once_with_its_cause() {
     for (behaviour, expected) in [
         (Behaviour::SucceedsAt(4), "3 true unavailable"),

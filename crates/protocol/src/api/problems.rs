@@ -85,6 +85,10 @@ pub enum ProblemKind {
     StuckTask,
     /// A deletion or an expiry does not finish.
     StuckDeletion,
+    /// A delivery was rejected, and its sender has no `returned` hook.
+    RejectedDelivery,
+    /// A deletion was cancelled, so the actor still exists.
+    CancelledDeletion,
     /// A table cannot be written, or has lost a page.
     TableFailing,
     /// A table lacks a page.

@@ -10,7 +10,7 @@ use serde::{Deserialize, Serialize};
 pub struct TaskRow {
     /// The global name of its actor.
     pub name: String,
-    /// The key that the actor has given it.
+    /// The key that the actor has given it. A failed task gets a suffix when a later one takes that key.
     pub key: String,
     /// The id that all of its attempts have.
     pub id: String,
@@ -26,6 +26,8 @@ pub struct TaskRow {
     pub error: Option<String>,
     /// When it continues after that error, in milliseconds since 1970.
     pub retry_at: Option<UnixMillis>,
+    /// How many calls of `run_task` have started nothing, because this task had their key.
+    pub skipped_runs: u64,
 }
 
 /// How far a task has come.
@@ -76,6 +78,7 @@ impl TaskRow {
             attempts: task.attempts,
             error: task.error.clone(),
             retry_at: task.retry_at,
+            skipped_runs: task.skipped_runs,
         }));
         rows.sort_by_key(|row| std::cmp::Reverse(row.age_ms));
         rows

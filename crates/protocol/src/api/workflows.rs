@@ -39,7 +39,7 @@ pub struct ReminderRow {
     pub retry_at: Option<UnixMillis>,
 }
 
-/// A delivery that its receiver has not answered yet.
+/// A delivery that its receiver has not answered yet, or that was rejected and that no `returned` hook has taken.
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[cfg_attr(test, derive(schemars::JsonSchema))]
 #[serde(default)]
@@ -60,6 +60,8 @@ pub struct DeliveryRow {
     pub failures: u32,
     /// The last failure.
     pub error: Option<String>,
+    /// Whether it was rejected, and waits for an operator. Its age then counts from the rejection.
+    pub rejected: bool,
 }
 
 /// The workflow of one actor.
@@ -71,7 +73,7 @@ pub struct WorkflowDetail {
     pub reminders: Vec<ReminderRow>,
     /// The number of its reminders.
     pub reminder_count: usize,
-    /// Its first deliveries that are not answered, the oldest first.
+    /// Its first deliveries that are rejected or not answered.
     pub deliveries: Vec<DeliveryRow>,
     /// The number of those deliveries.
     pub delivery_count: usize,
@@ -87,6 +89,8 @@ pub struct WorkflowDetail {
     pub expires: Option<UnixMillis>,
     /// Whether it waits for its deliveries in order to be deleted.
     pub deleting: bool,
+    /// Why its deletion was cancelled, if it was.
+    pub deletion_cancelled: Option<String>,
 }
 
 impl ReminderRow {
@@ -112,9 +116,20 @@ impl ReminderRow {
 }
 
 impl DeliveryRow {
-    /// Lists the unanswered deliveries of an actor, the oldest first.
+    /// Lists the rejected deliveries of an actor, and then the unanswered ones, each the oldest first.
     pub fn all(name: &str, record: &WorkflowRecord, now: UnixMillis) -> impl Iterator<Item = Self> {
-        record.outbox.iter().filter_map(move |(id, delivery)| {
+        let rejected = record.rejected.iter().map(move |(id, rejected)| Self {
+            message: rejected.message.name.to_string(),
+            id: id.to_string(),
+            sender: name.to_owned(),
+            receiver: rejected.receiver(),
+            to: rejected.receiver(),
+            age_ms: Some(now.saturating_sub(rejected.at)),
+            failures: 1,
+            error: Some(rejected.rejection.text.clone()),
+            rejected: true,
+        });
+        rejected.chain(record.outbox.iter().filter_map(move |(id, delivery)| {
             Some(Self {
                 message: delivery.message.as_ref()?.name.to_string(),
                 id: id.to_string(),
@@ -124,14 +139,16 @@ impl DeliveryRow {
                 age_ms: (delivery.made_at > 0).then(|| now.saturating_sub(delivery.made_at)),
                 failures: delivery.failures,
                 error: delivery.error.clone(),
+                rejected: false,
             })
-        })
+        }))
     }
 
-    /// Returns whether it is old enough to be a problem.
+    /// Returns whether it is rejected, or old enough to be a problem.
     #[must_use]
     pub fn is_stuck(&self) -> bool {
-        self.age_ms.map_or(self.failures >= STUCK_FAILURES, |age| u128::from(age) >= WORK_STUCK.as_millis())
+        self.rejected
+            || self.age_ms.map_or(self.failures >= STUCK_FAILURES, |age| u128::from(age) >= WORK_STUCK.as_millis())
     }
 }
 
@@ -143,13 +160,14 @@ impl WorkflowDetail {
             reminders: ReminderRow::all(name, record).into_iter().take(LISTED_MAX).collect(),
             reminder_count: record.reminders.len(),
             deliveries: DeliveryRow::all(name, record, now).take(LISTED_MAX).collect(),
-            delivery_count: record.open_deliveries(),
+            delivery_count: record.open_deliveries() + record.rejected.len(),
             tasks: TaskRow::all(name, record, now).into_iter().take(LISTED_MAX).collect(),
             task_count: record.tasks.len(),
             receipts: record.receipts.len().max(record.overflow.receipts),
             idempotency_keys: record.replies.len(),
             expires: record.expires_at(),
             deleting: record.is_deleting,
+            deletion_cancelled: record.cancelled_deletion.as_ref().map(|cancelled| cancelled.cause.to_string()),
         }
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! | module | contents |
 //! |---|---|
-//! | `record`, `task` | the data that is saved with an actor's state |
+//! | `record`, `task`, `unresolved` | the data that is saved with an actor's state |
 //! | `additions`, `wrapping`, `size` | the parts of that data that release 0.1.2 does not have, and its size limits |
 //! | `overflow`, `batch` | the table with the deliveries and receipts that do not fit into a state |
 //! | `request` | the built-in message through which other actors, clients and agents reach that data |
@@ -16,6 +16,7 @@ mod record;
 mod request;
 mod size;
 mod task;
+mod unresolved;
 mod wrapping;
 
 pub use batch::DeliveryBatch;
@@ -30,6 +31,7 @@ pub use request::{
 };
 pub use size::{StateTooBig, check_state_size, size_of_fields};
 pub use task::{MUST_RUN, StoredTask, TaskId, TaskOutcome, task_type_id};
+pub use unresolved::{CancellationCause, CancelledDeletion, RejectedDelivery};
 
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;

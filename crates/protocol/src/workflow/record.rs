@@ -12,7 +12,7 @@
 //!
 //! Only a record with an [`Overflow`] has version 2. Release 0.1.2 refuses it, which it must, because it would miss the entries there.
 
-use super::{Overflow, StoredTask, UnixMillis, additions, wrapping};
+use super::{CancelledDeletion, Overflow, RejectedDelivery, StoredTask, UnixMillis, additions, wrapping};
 use crate::{
     Address, Reason,
     control::{decode, encode},
@@ -72,6 +72,15 @@ pub struct WorkflowRecord {
     /// The further deliveries and receipts that are stored in a table.
     #[serde(skip)]
     pub overflow: Overflow,
+    /// The deliveries that were rejected, and that no `returned` hook has taken.
+    #[serde(skip)]
+    pub rejected: BTreeMap<DeliveryId, RejectedDelivery>,
+    /// Set from the cancellation of a deletion until the next deletion begins.
+    #[serde(skip)]
+    pub cancelled_deletion: Option<CancelledDeletion>,
+    /// When the actor next reports that it [needs an operator](Self::needs_operator).
+    #[serde(skip)]
+    pub report_at: UnixMillis,
 }
 
 /// A serialized message or reply.
@@ -212,7 +221,11 @@ impl Delivery {
     /// Returns the global name or the address of the receiver.
     #[must_use]
     pub fn receiver(&self) -> String {
-        self.to.name().map_or_else(|| self.to.to_string(), ToString::to_string)
+        Self::name_of(&self.to)
+    }
+
+    pub(super) fn name_of(receiver: &Address) -> String {
+        receiver.name().map_or_else(|| receiver.to_string(), ToString::to_string)
     }
 }
 
@@ -271,13 +284,20 @@ impl WorkflowRecord {
     #[must_use]
     pub fn is_empty(&self) -> bool {
         let has_entries = !self.reminders.is_empty() || self.has_unfinished_work() || !self.replies.is_empty();
-        !has_entries && self.expiry.is_none() && !self.is_deleting && self.epoch_offset == 0
+        !has_entries && !self.needs_operator() && self.expiry.is_none() && !self.is_deleting && self.epoch_offset == 0
     }
 
     /// Returns whether deleting the record could lose a delivery or a task, or let a delivery run twice.
     #[must_use]
     pub fn has_unfinished_work(&self) -> bool {
-        !self.outbox.is_empty() || !self.receipts.is_empty() || !self.tasks.is_empty() || !self.overflow.is_empty()
+        let has_deliveries = !self.outbox.is_empty() || !self.rejected.is_empty();
+        has_deliveries || !self.receipts.is_empty() || !self.tasks.is_empty() || !self.overflow.is_empty()
+    }
+
+    /// Returns whether the actor has a problem that does not end by itself.
+    #[must_use]
+    pub fn needs_operator(&self) -> bool {
+        !self.rejected.is_empty() || self.cancelled_deletion.is_some()
     }
 
     /// Returns whether some delivery of this actor is not finished.
@@ -300,6 +320,12 @@ impl WorkflowRecord {
         self.reminders.values().map(|reminder| &reminder.message).chain(inputs).chain(results)
     }
 
+    /// Returns the messages that other actors may still have to read, each with the name of its receiver.
+    pub fn sent_messages(&self) -> impl Iterator<Item = (String, &StoredMessage)> {
+        let open = self.outbox.values().filter_map(|delivery| Some((delivery.receiver(), delivery.message.as_ref()?)));
+        open.chain(self.rejected.values().map(|rejected| (rejected.receiver(), &rejected.message)))
+    }
+
     /// Returns the schema of one of the record's messages.
     #[must_use]
     pub fn shape_of(&self, message: &StoredMessage) -> Option<&StateBytes> {
@@ -316,14 +342,17 @@ impl WorkflowRecord {
         }
         let reminders = self.reminders.values().map(Reminder::next_attempt);
         let outbox = self.is_delivering().then_some(self.resume_at);
-        reminders.chain(outbox).chain(self.tasks.values().map(StoredTask::due)).chain(self.expires_at()).min()
+        let report = self.needs_operator().then_some(self.report_at);
+        let tasks = self.tasks.values().map(StoredTask::due);
+        reminders.chain(outbox).chain(report).chain(tasks).chain(self.expires_at()).min()
     }
 
-    /// Returns when the actor expires. It does not expire while it has a task, or a reminder that fires only once.
+    /// Returns when the actor expires. It does not expire while it has a task, a rejected delivery, or a reminder that fires only once.
     #[must_use]
     pub fn expires_at(&self) -> Option<UnixMillis> {
         let repeats = |reminder: &Reminder| reminder.period > 0 || reminder.cron.is_some();
-        self.expiry.filter(|_| self.tasks.is_empty() && self.reminders.values().all(repeats)).map(|expiry| expiry.at)
+        let has_work = !self.tasks.is_empty() || !self.rejected.is_empty();
+        self.expiry.filter(|_| !has_work && self.reminders.values().all(repeats)).map(|expiry| expiry.at)
     }
 
     /// Returns a stored beginning, or the time of the next attempt if the beginning is unknown.
@@ -340,10 +369,11 @@ impl WorkflowRecord {
 
     /// Appends the record to a saved state, unless it is empty. It first drops the schemas that no value needs any more.
     pub fn append_to(&mut self, state: &mut Vec<u8>) {
-        let Self { reminders, outbox, replies, shapes, tasks, overflow, .. } = self;
+        let Self { reminders, outbox, replies, shapes, tasks, overflow, rejected, .. } = self;
         shapes.retain(|fingerprint, _| {
             let reminders = reminders.values().map(|reminder| &reminder.message.value);
             let outbox = outbox.values().filter_map(|delivery| Some(&delivery.message.as_ref()?.value));
+            let outbox = outbox.chain(rejected.values().map(|rejected| &rejected.message.value));
             let replies = replies.iter().filter_map(|reply| reply.outcome.as_ref()?.as_ref().ok());
             let inputs = tasks.values().map(|task| &task.input.value);
             reminders.chain(inputs).chain(outbox).chain(replies).any(|value| value.fingerprint == *fingerprint)
@@ -408,7 +438,7 @@ mod tests {
     use crate::{
         shape::{begin_state, read_fields},
         state::{hex, unhex},
-        workflow::{MUST_RUN, TaskId, TaskOutcome},
+        workflow::{CancellationCause, MUST_RUN, TaskId, TaskOutcome},
     };
 
     fn full() -> WorkflowRecord {
@@ -428,10 +458,7 @@ mod tests {
             resume_at: 70,
             shapes: [1, 2, 3].map(|fingerprint| (fingerprint, vec![2].into())).into(),
             epoch_offset: 9,
-            deleting_since: 0,
-            merged_until: 0,
-            tasks: BTreeMap::new(),
-            overflow: Overflow::default(),
+            ..WorkflowRecord::default()
         }
     }
 
@@ -488,6 +515,30 @@ mod tests {
     }
 
     #[test]
+    fn a_rejected_delivery_and_a_cancelled_deletion_are_stored_and_keep_the_actor_in_the_due_index() {
+        let (id, delivery) = full().outbox.pop_first().unwrap();
+        let rejected = RejectedDelivery {
+            to: delivery.to,
+            is_to_durable: true,
+            message: delivery.message.unwrap(),
+            rejection: Rejection::new(Reason::Failed, "no", false),
+            at: 4,
+            was_offered: true,
+        };
+        let cancelled_deletion = Some(CancelledDeletion { cause: CancellationCause::Returned, at: 5 });
+        let empty = WorkflowRecord { report_at: 9, ..WorkflowRecord::default() };
+        let shapes = [(2, vec![2].into())].into();
+        for record in [
+            WorkflowRecord { rejected: [(id, rejected)].into(), shapes, ..empty.clone() },
+            WorkflowRecord { cancelled_deletion, ..empty },
+        ] {
+            let state = saved(record.clone());
+            assert_eq!(due_of(&state), Some(9));
+            assert_eq!(WorkflowRecord::of_state(&state), Ok(Some(record)));
+        }
+    }
+
+    #[test]
     fn a_record_with_only_an_overflow_has_version_2_is_due_and_keeps_its_schemas() {
         let overflow = Overflow { deliveries: 5, receipts: 6 };
         let record = WorkflowRecord { overflow, resume_at: 7, shapes: full().shapes, ..WorkflowRecord::default() };
@@ -520,7 +571,17 @@ mod tests {
         let stored = wrapping::wrap(&with_task_and_cron()).unwrap();
         let parts = |key: &str| (&*stored[key].message.name, hex(&stored[key].message.value.bytes.0));
         assert_eq!(parts("#k"), ("odeon:cron", "016d0301010706406461696c7903555443".to_owned()));
-        assert_eq!(parts("##k"), ("odeon:task", "016b09016d0302010708000102030400000101026e6f".to_owned()));
+        assert_eq!(parts("##k"), ("odeon:task", format!("{TASK_OF_0_1_3}000000")));
+    }
+
+    const TASK_OF_0_1_3: &str = "016b09016d0302010708000102030400000101026e6f";
+
+    #[test]
+    fn a_task_without_the_appended_fields_is_read() {
+        let mut stored = wrapping::wrap(&with_task_and_cron()).unwrap();
+        stored.get_mut("##k").unwrap().message.value.bytes = unhex(TASK_OF_0_1_3).unwrap().into();
+        let record = wrapping::unwrap(WorkflowRecord { reminders: stored, ..WorkflowRecord::default() });
+        assert_eq!(record.unwrap().tasks, with_task_and_cron().tasks);
     }
 
     #[test]

@@ -74,7 +74,7 @@ pub enum WorkflowRequest {
 /// An operator's request about one delivery, reminder or task of an actor. Variants may only be appended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Intervention {
-    /// Attempts a delivery now.
+    /// Attempts a delivery now. One that was rejected is made again, under a new id.
     RetryDelivery(DeliveryId),
     /// Gives a delivery to the sender's `returned` hook.
     ReturnDelivery {
@@ -91,6 +91,12 @@ pub enum Intervention {
     RetryTask(Arc<str>),
     /// Makes the task with this key fail, or removes it if it has already failed.
     CancelTask(Arc<str>),
+    /// Makes all rejected deliveries again.
+    RetryRejected,
+    /// Removes the rejected delivery with this id, or all of them.
+    DiscardRejected(Option<DeliveryId>),
+    /// Accepts that the actor stays after its deletion was cancelled.
+    DismissDeletion,
 }
 
 /// A message with its schema.

@@ -1,8 +1,9 @@
 //! The stored form of a durable task.
 
 use super::{SentMessage, StoredMessage, UnixMillis};
+use crate::level::added;
 use serde::{Deserialize, Serialize};
-use std::fmt;
+use std::{fmt, sync::Arc};
 
 /// The due time of an actor with an active task. Such an actor is not overdue, but it has to be woken whenever it is not running.
 pub const MUST_RUN: UnixMillis = 1;
@@ -50,6 +51,15 @@ pub struct StoredTask {
     pub error: Option<String>,
     /// Its outcome. A result is stored only if the actor could not handle it at once.
     pub outcome: Option<TaskOutcome>,
+    /// How many of its attempts in a row have ended together with their process.
+    #[serde(deserialize_with = "added")]
+    pub worker_crashes: u32,
+    /// How many calls of `run_task` have started nothing, because this task had their key.
+    #[serde(deserialize_with = "added")]
+    pub skipped_runs: u64,
+    /// The key that was passed to `run_task`, if the task has moved to another one to make room for a later run.
+    #[serde(deserialize_with = "added")]
+    pub former_key: Option<Arc<str>>,
 }
 
 /// How a task has ended.
@@ -77,7 +87,16 @@ impl StoredTask {
             may_have_run: false,
             error: None,
             outcome: None,
+            worker_crashes: 0,
+            skipped_runs: 0,
+            former_key: None,
         }
+    }
+
+    /// Returns whether it gets no further attempt, and has no result.
+    #[must_use]
+    pub const fn has_failed(&self) -> bool {
+        matches!(self.outcome, Some(TaskOutcome::Failed(_)))
     }
 
     /// Returns when its actor has to run.

@@ -11,9 +11,9 @@ mod returns;
 mod suspects;
 
 pub(super) use backlog::Backlog;
-pub use operator::{InterventionError, RecallStatus, returned_by_operator};
+pub use operator::{InterventionError, RecallStatus, remove_rejected, returned_by_operator};
 pub use pressure::{Pressure, size_of_entry};
-pub use returns::{ReturnedDelivery, fail_returned_hook};
+pub use returns::{ReturnedDelivery, fail_returned_hook, take_rejected};
 
 use super::{
     Delivery, DeliveryId, Rejection, SentMessage, StoredMessage, WorkflowRecord, WorkflowReply, WorkflowRequest,
@@ -97,7 +97,9 @@ impl Outbox {
     fn register(&mut self, record: &mut WorkflowRecord, delivery: &Delivery, epoch: u64) -> DeliveryId {
         self.note_growth(delivery);
         if self.made == 0
-            && let Some(last) = record.outbox.keys().next_back().max(self.backlog.deliveries.keys().next_back())
+            && let Some(last) = (record.outbox.keys().next_back())
+                .max(self.backlog.deliveries.keys().next_back())
+                .max(record.rejected.keys().next_back())
         {
             // The last id is only this high if it was made in another cluster.
             record.epoch_offset = record.epoch_offset.max(last.epoch.saturating_add(1).saturating_sub(epoch));

@@ -6,7 +6,7 @@ use super::{
     Outbox,
     progress::{Progress, Stage},
 };
-use crate::workflow::{DeliveryId, Rejection, WorkflowRecord};
+use crate::workflow::{DeliveryId, RejectedDelivery, Rejection, WorkflowRecord};
 use odeon_protocol::{Reason, Time};
 
 /// Why an operator's request about a delivery is refused.
@@ -21,6 +21,16 @@ pub enum InterventionError {
     /// It has not entered the record.
     #[error("the delivery {0} is still in the backlog. Earlier deliveries have to finish or be returned first")]
     InBacklog(DeliveryId),
+    /// It has no outcome yet.
+    #[error(
+        "the delivery {0} is not among the rejected ones, so it may still take effect. Run `odeon deliveries return` first"
+    )]
+    NotRejected(DeliveryId),
+    /// It has left the outbox.
+    #[error(
+        "the delivery {0} was already rejected. Retry or discard it, or deploy a `returned` hook, which gets it within a minute"
+    )]
+    Rejected(DeliveryId),
 }
 
 /// The state of a delivery that an operator wants back.
@@ -38,6 +48,24 @@ pub enum RecallStatus {
 #[must_use]
 pub fn returned_by_operator(may_have_run: bool) -> Rejection {
     Rejection::new(Reason::Unreachable, "an operator has returned the delivery", may_have_run)
+}
+
+/// Removes the rejected delivery with this id, or all of them.
+///
+/// # Errors
+/// Fails if the id is not that of a rejected delivery.
+pub fn remove_rejected(
+    record: &mut WorkflowRecord,
+    id: Option<DeliveryId>,
+) -> Result<Vec<RejectedDelivery>, InterventionError> {
+    let Some(id) = id else { return Ok(std::mem::take(&mut record.rejected).into_values().collect()) };
+    match record.rejected.remove(&id) {
+        Some(rejected) => Ok(vec![rejected]),
+        None if record.outbox.get(&id).is_some_and(|open| open.message.is_some()) => {
+            Err(InterventionError::NotRejected(id))
+        }
+        None => Err(InterventionError::Unknown(id)),
+    }
 }
 
 impl Outbox {
@@ -85,6 +113,9 @@ impl Outbox {
     ) -> Result<&mut Progress, InterventionError> {
         if self.backlog.deliveries.contains_key(&id) {
             return Err(InterventionError::InBacklog(id));
+        }
+        if record.rejected.contains_key(&id) {
+            return Err(InterventionError::Rejected(id));
         }
         let mut open = record.outbox.iter().filter(|(_, delivery)| delivery.message.is_some());
         let (_, wanted) = open.clone().find(|(other, _)| **other == id).ok_or(InterventionError::Unknown(id))?;

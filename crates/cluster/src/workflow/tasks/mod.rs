@@ -9,14 +9,15 @@
 //!
 //! A task that becomes active with a stored outcome is ready after the commit, without another attempt.
 
+mod keys;
+pub mod suspects;
 #[cfg(test)]
 mod tests;
 
+pub use keys::{Added, is_key_free};
+
 use super::{SentMessage, StoredTask, TaskOutcome, UnixMillis, WorkflowRecord, after, backoff, crashes};
-use odeon_protocol::{
-    limits::{TASK_INPUTS_BYTES, TASK_RESULT_BYTES_MAX, TASKS_PER_ACTOR},
-    planted::{self, Fault},
-};
+use odeon_protocol::limits::{TASK_INPUTS_BYTES, TASK_RESULT_BYTES_MAX, TASKS_PER_ACTOR};
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 const RETRY_DELAY: Duration = Duration::from_secs(1);
@@ -102,14 +103,6 @@ pub struct Tasks {
 }
 
 impl Tasks {
-    /// Adds a task that `version` contains. An existing task with that key is left as it is.
-    pub fn add(&mut self, record: &mut WorkflowRecord, key: Arc<str>, task: StoredTask, version: u64) {
-        if !record.tasks.contains_key(&key) {
-            record.tasks.insert(key.clone(), task);
-            self.uncommitted.push_back((if planted::is(Fault::TaskBeforeSave) { 0 } else { version }, key));
-        }
-    }
-
     /// Removes a task with its outcome. The caller has to drop its attempt.
     pub fn remove(&mut self, record: &mut WorkflowRecord, key: &str) -> Option<StoredTask> {
         self.uncommitted.retain(|(_, other)| **other != *key);
@@ -147,6 +140,7 @@ impl Tasks {
         (limit, now): (u32, UnixMillis),
     ) {
         let Some(task) = record.tasks.get_mut(&key) else { return };
+        task.worker_crashes = 0;
         let AttemptError { text, kind, may_have_run } = match result {
             Ok(None) => return drop(record.tasks.remove(&key)),
             Ok(Some(message)) => return self.ready.push_back((key, TaskOutcome::Returned(message))),

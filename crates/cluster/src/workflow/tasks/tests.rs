@@ -4,7 +4,7 @@ use crate::workflow::{MUST_RUN, TaskId, tests::message};
 /// Returns tasks with these keys, which version 1 contains.
 fn with(keys: &[&str]) -> (Tasks, WorkflowRecord) {
     let (mut tasks, mut record) = <(Tasks, WorkflowRecord)>::default();
-    keys.iter().for_each(|key| tasks.add(&mut record, (*key).into(), StoredTask::new(TaskId(0), message(1), 0), 1));
+    keys.iter().for_each(|key| _ = tasks.add(&mut record, (*key).into(), StoredTask::new(TaskId(0), message(1), 0), 1));
     (tasks, record)
 }
 
@@ -86,4 +86,30 @@ fn a_task_that_keeps_crashing_its_worker_backs_off() {
         Tasks::default().activate_due(&mut record, retry, 1);
     }
     assert!(record.tasks["a"].may_have_run && record.tasks["a"].failures == 0);
+}
+
+#[test]
+fn an_unfinished_task_counts_the_runs_that_it_prevents() {
+    let (mut tasks, mut record) = with(&["a", "a"]);
+    assert!(!is_key_free(&record, "a"));
+    assert_eq!(tasks.add(&mut record, "a".into(), StoredTask::new(TaskId(1), message(1), 0), 1), Added::Skipped(2));
+    assert_eq!(record.tasks["a"].id, TaskId(0));
+}
+
+#[test]
+fn failed_tasks_give_up_their_key_and_the_first_and_the_latest_ones_stay() {
+    let mut actor = with(&["a"]);
+    for run in 1..=14 {
+        attempt(&mut actor, Err(AttemptError::new(ErrorKind::Permanent, "no")), 1);
+        let (tasks, record) = &mut actor;
+        assert!(is_key_free(record, "a"));
+        let task = StoredTask::new(TaskId(0), message(1), run);
+        assert_eq!(tasks.add(record, "a".into(), task, 1), Added::AfterFailure);
+        assert_eq!(tasks.remove_excess_failures(record, "a").len(), usize::from(run > 10));
+    }
+    let (mut tasks, mut record) = actor;
+    let ended = Vec::from_iter(std::iter::from_fn(|| tasks.take_outcome(&mut record)));
+    assert_eq!(Vec::from_iter(ended.iter().map(|ended| ended.task.made_at)), [0, 5, 6, 7, 8, 9, 10, 11, 12, 13]);
+    assert!(ended.iter().all(|ended| ended.task.former_key.as_deref() == Some("a")));
+    assert_eq!(record.tasks["a"].made_at, 14);
 }

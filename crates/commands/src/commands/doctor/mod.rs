@@ -137,6 +137,8 @@ const fn heading(kind: ProblemKind) -> &'static str {
         ProblemKind::StuckTask => "stuck task",
         ProblemKind::TableFailing | ProblemKind::LostRows | ProblemKind::OrphanedRows => "table",
         ProblemKind::StuckDeletion => "stuck deletion",
+        ProblemKind::RejectedDelivery => "rejected delivery",
+        ProblemKind::CancelledDeletion => "cancelled deletion",
         ProblemKind::Overloaded => "overloaded",
         ProblemKind::LargeState => "large state",
         ProblemKind::StateField => "state field",

@@ -37,7 +37,7 @@ export function dataSafety(store) {
 /** The kinds of problem whose details are on the page of the hosts, or on that of one actor. */
 const PAGES = {
   hosts: ['fork', 'no_leader', 'host_down', 'host_silent', 'missing_link', 'replica', 'disk_full', 'slow_disk', 'worker_failing', 'build_refused'],
-  actor: ['stuck_handler', 'stuck_delivery', 'stuck_reminder', 'stuck_task', 'stuck_deletion', 'table_failing', 'lost_rows', 'overloaded', 'large_state'],
+  actor: ['stuck_handler', 'stuck_delivery', 'stuck_reminder', 'stuck_task', 'stuck_deletion', 'rejected_delivery', 'cancelled_deletion', 'table_failing', 'lost_rows', 'overloaded', 'large_state'],
 };
 
 /** Turns one of the agent's problems into a finding. Its cause begins with a summary, which a colon ends. */

@@ -34,6 +34,7 @@ const RETURN_DELIVERY = {
   text: 'The delivery goes back to this actor, unless it may have taken effect.',
   done: 'The delivery was returned.',
 };
+const DISCARD_DELIVERY = { action: 'Discard', path: 'deliveries/discard', text: 'The message is lost.', done: 'The delivery was discarded.' };
 const RETRY_REMINDER = { action: 'Retry', path: 'reminders/retry', done: 'The reminder is being retried.' };
 const CANCEL_REMINDER = { action: 'Remove', path: 'reminders/cancel', text: 'Its handler will not run.', done: 'The reminder was cancelled.' };
 const RETRY_TASK = { action: 'Retry', path: 'tasks/retry', done: 'The task is being retried.' };
@@ -184,8 +185,8 @@ function deliveryTable({ workflow }, button) {
     ['Receiver', (delivery) => actorLink(delivery.to), 'name'],
     ['Message', (delivery) => code(delivery.message)],
     ['Age', (delivery) => duration(delivery.age_ms), 'number'],
-    ['Failures', (delivery) => [failures(delivery), delivery.failures > 0
-      && h('p', null, button(RETRY_DELIVERY, { id: delivery.id }), ' ', button(RETURN_DELIVERY, { id: delivery.id }))]],
+    ['Failures', (delivery) => [delivery.rejected ? [badge('rejected', 'bad'), ' ', delivery.error] : failures(delivery), delivery.failures > 0
+      && h('p', null, button(RETRY_DELIVERY, { id: delivery.id }), ' ', button(delivery.rejected ? DISCARD_DELIVERY : RETURN_DELIVERY, { id: delivery.id }))]],
   ]), more(workflow.deliveries, workflow.delivery_count)];
 }
 
@@ -197,6 +198,7 @@ function taskTable({ workflow }, button) {
     ['Status', (task) => [task.status, task.retry_at != null && [', continues ', when(task.retry_at)]].flat()],
     ['Age', (task) => duration(task.age_ms), 'number'],
     ['Attempts', (task) => count(task.attempts), 'number'],
+    ['Skipped runs', (task) => count(task.skipped_runs), 'number'],
     ['Last error', (task) => [task.error ?? muted('none'), task.error != null
       && h('p', null, button(RETRY_TASK, { key: task.key }), ' ', button(CANCEL_TASK, { key: task.key }))]],
   ]), more(workflow.tasks, workflow.task_count)];

@@ -53,6 +53,7 @@ pub(super) const ROUTES: &[Route] = &[
     ("get", "/v1/deliveries", Page("DeliveryRow"), &["stuck", "after"], "List the unfinished deliveries"),
     ("post", "/v1/deliveries/retry", DONE, &["actor!", "id!"], "Attempt a delivery now"),
     ("post", "/v1/deliveries/return", DONE, &["actor!", "id!", "force"], "Return a delivery to its sender"),
+    ("post", "/v1/deliveries/discard", DONE, &["actor!", "id!"], "Discard a rejected delivery"),
     ("get", "/v1/stats", One("Stats"), &[], "Show rates, errors and latencies"),
     ("get", "/v1/logs", Page("LogLine"), &["since", "host", "actor", "level", "limit"], "List recent log lines"),
     ("get", "/v1/events", Page("Event"), &["since", "host", "actor", "limit"], "List recent events"),

@@ -80,6 +80,7 @@ struct Period {
     large: BTreeSet<String>,
     refused: BTreeMap<String, u64>,
     table_errors: BTreeMap<String, String>,
+    skipped_runs: u64,
     work: WorkLog,
 }
 
@@ -157,6 +158,11 @@ impl ActivityLog {
         add_if_room(&mut self.period.lock().delayed, head);
     }
 
+    /// Counts a call of `run_task` that has started nothing.
+    pub(crate) fn skipped_run(&self) {
+        self.period.lock().skipped_runs += 1;
+    }
+
     /// Records that the actor's state is close to its limit.
     pub(crate) fn large(&self, head: &Head) {
         add_if_room(&mut self.period.lock().large, head);
@@ -202,7 +208,7 @@ impl ActivityLog {
 
     /// Ends the period, and returns its report. `counts` are those of the runner threads.
     pub(crate) fn report(&self, counts: Vec<(HandlerName, u64)>, is_movable: impl Fn(Serial) -> bool) -> Activity {
-        let Period { mut handlers, actors, failures, spans, delayed, large, refused, table_errors, work } =
+        let Period { mut handlers, actors, failures, spans, delayed, large, refused, table_errors, skipped_runs, work } =
             mem::take(&mut *self.period.lock());
         counts.into_iter().for_each(|(name, count)| handlers.entry(name).or_default().0.count += count);
         let named = |((type_name, message), (figures, _)): (HandlerName, (HandlerActivity, u64))| HandlerActivity {
@@ -228,6 +234,7 @@ impl ActivityLog {
             large,
             refused,
             table_errors,
+            skipped_runs,
             work: work.report(is_movable),
         }
     }

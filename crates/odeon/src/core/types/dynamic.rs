@@ -19,8 +19,18 @@ use odeon_protocol::{Address, control::OnStop, frame::Codec};
 impl ActorType {
     /// Describes a dynamic actor type. The description is never freed.
     pub(crate) fn dynamic(definition: ActorDefinition) -> &'static Self {
-        let ActorDefinition { name, former_names, mut options, args, handlers, tasks, async_hooks, state, factory } =
-            definition;
+        let ActorDefinition {
+            name,
+            former_names,
+            mut options,
+            args,
+            handlers,
+            tasks,
+            async_hooks,
+            has_returned_hook,
+            state,
+            factory,
+        } = definition;
         // A renamed type keeps its oldest name, because that is a part of its global names.
         let (name, aliases) = match former_names.split_first() {
             Some((oldest, later)) => (*oldest, &*[&[name], later].concat().leak()),
@@ -36,6 +46,7 @@ impl ActorType {
             aliases,
             options,
             async_hooks,
+            has_returned_hook,
             dynamic: Some(Box::new(DynamicClass { args, is_transactional, factory })),
             durable,
             tasks: tasks.into_iter().map(Into::into).collect(),

@@ -110,14 +110,9 @@ impl WorkflowState {
                 Change::RunTask { key, input } => {
                     let input =
                         StoredMessage { type_id: task_type_id(input.message.type_id), ..self.keep_shape(input) };
-                    self.tasks.add(
-                        &mut self.record,
-                        key,
-                        StoredTask::new(head.system.tasks.new_id(), input, now),
-                        version,
-                    );
+                    self.add_task(head, &key, StoredTask::new(head.system.tasks.new_id(), input, now), version);
                 }
-                Change::CancelTask(key) => drop(self.remove_task(&key)),
+                Change::CancelTask(key) => self.cancel_runs(&key),
                 Change::Delete => self.begin_deletion(now),
             }
         }
@@ -165,7 +160,7 @@ impl WorkflowState {
     }
 
     pub(super) fn begin_deletion(&mut self, now: UnixMillis) {
-        (self.record.is_deleting, self.record.resume_at) = (true, workflow::after(now, RESUME_DELAY));
-        self.record.deleting_since = now;
+        workflow::deletion::begin(&mut self.record, now);
+        self.record.resume_at = workflow::after(now, RESUME_DELAY);
     }
 }

@@ -9,12 +9,19 @@ use crate::{
     },
     error::{Error, Result},
 };
-use odeon_cluster::workflow::WorkflowReply;
+use odeon_cluster::workflow::{CancellationCause, WorkflowReply, deletion};
 use std::{mem, sync::Arc};
 use tokio::sync::oneshot;
 
 impl Workflow<'_> {
     pub(super) fn take_deletion(&mut self, asker: ReplyHandle) {
+        if !self.state.record.rejected.is_empty() {
+            let actor = self.head.label();
+            return asker.fail(Error::Handler(format!(
+                "{actor} was not deleted, because it has deliveries that were rejected. Retry or discard them with `odeon deliveries`, \
+                 or take them in a `returned` hook"
+            )));
+        }
         self.state.deleters.retain(|asker| asker.slot().is_some_and(|slot| slot.is_open()));
         if self.state.deleters.len() >= ASKERS_MAX {
             return asker
@@ -31,7 +38,8 @@ impl Workflow<'_> {
             tracing::warn!(actor = %self.head.label(), discarded, "discarding the tasks of an actor that is deleted by force");
         }
         (state.record.tasks, state.tasks, state.task_attempts) = Default::default();
-        let discarded = state.record.open_deliveries();
+        state.task_places.clear();
+        let discarded = state.record.open_deliveries() + mem::take(&mut state.record.rejected).len();
         if discarded > 0 {
             tracing::warn!(actor = %self.head.label(), discarded, "discarding the deliveries of an actor that is deleted by force");
         }
@@ -42,10 +50,9 @@ impl Workflow<'_> {
         (state.outbox, state.receipts, state.attempts, state.record.overflow) = Default::default();
     }
 
-    /// Keeps an actor that has to run another handler or hook, because that may put something of value into the state.
-    pub(super) fn cancel_deletion(&mut self, cause: &str) {
-        if mem::take(&mut self.state.record.is_deleting) {
-            self.state.record.deleting_since = 0;
+    /// Keeps an actor whose state has something of value, or may get it from a handler or hook that has to run.
+    pub(super) fn cancel_deletion(&mut self, cause: &CancellationCause) {
+        if deletion::cancel(&mut self.state.record, cause.clone(), self.head.system.clock.now()) {
             let actor = self.head.label();
             tracing::warn!(%actor, "the deletion of an actor is cancelled, because {cause}");
             let error = Error::Handler(format!("{actor} was not deleted, because {cause}"));

@@ -13,6 +13,7 @@
 //! | `new_reminders` | makes a reminder wait for its commit |
 //! | `cron` | finds the next time of a cron reminder |
 //! | `tasks` | starts the attempts of tasks, and takes their outcomes |
+//! | `unresolved` | keeps and reports the rejected deliveries and the cancelled deletion |
 //! | `operator` | retries, returns and cancellations by an operator |
 //! | `deletion` | the last save of a deleted actor |
 //! | `transaction` | undoes a handler that fails |
@@ -39,12 +40,14 @@ mod requests;
 mod steps;
 mod tasks;
 mod transaction;
+mod unresolved;
 
 pub(crate) use changes::{Change, stage};
 pub(crate) use deletion::{erase, free_name_at_end};
 pub(crate) use message::{Builtin, BuiltinReply, sent_message, written_as};
 pub(crate) use requests::{Request, answer_needless_wake, take_without_state};
 pub(crate) use steps::DueWork;
+pub(crate) use tasks::stage_task;
 pub use transaction::Transaction;
 
 use super::{
@@ -73,6 +76,7 @@ use std::{
     },
 };
 use steps::Job;
+use tokio::sync::OwnedSemaphorePermit;
 
 /// The number of the mailbox tick for work that is due. The actor's own timers are numbered from 1.
 pub(crate) const WORKFLOW_TICK: u64 = 0;
@@ -117,6 +121,10 @@ struct WorkflowState {
     new_reminders: NewReminders,
     tasks: Tasks,
     task_attempts: BTreeMap<Arc<str>, Attempt>,
+    /// The places that the active tasks hold which may be crashing their worker (WF-13).
+    task_places: BTreeMap<Arc<str>, OwnedSemaphorePermit>,
+    /// The version after whose commit the `returned` hook gets the rejected deliveries that an earlier build has kept.
+    returns_rejected_after: Option<u64>,
     /// Whether the last tick was for a task's outcome.
     was_outcome_last: bool,
     /// The changes of the running handler. They are applied when it ends or saves.
@@ -253,7 +261,7 @@ impl WorkflowSlot {
             let mut state = self.lock();
             (state.outbox, state.receipts) = (outbox, receipts);
             state.overflow = root.map(|root| OverflowTable::new(head, writer, root));
-            odeon_cluster::workflow::tasks::load(&mut record, head.system.clock.now());
+            tasks::load(head, &mut record);
             // Release 0.1.2 stores no ages, so they count from now.
             let ages = record.outbox.values_mut().map(|delivery| &mut delivery.made_at);
             ages.filter(|time| **time == 0).for_each(|time| *time = head.system.clock.now());
@@ -285,6 +293,7 @@ impl WorkflowSlot {
     pub(crate) fn close(&self, error: &Error) {
         self.flags.store(0, Ordering::SeqCst);
         let Some(state) = self.state.lock().take() else { return };
+        state.note_survived_tasks();
         let WorkflowState { job, pending_keys, releases, deleters, returns, .. } = *state;
         let keyed = pending_keys.into_iter().flat_map(|pending| pending.askers);
         let waiting = releases.into_iter().map(|(_, asker)| asker).chain(deleters).chain(keyed);

@@ -15,7 +15,7 @@ use std::mem;
 pub(super) struct PendingReturn {
     pub(super) id: DeliveryId,
     pub(super) asker: ReplyHandle,
-    /// Whether the delivery has gone to the `returned` hook.
+    /// Whether the delivery has gone to the `returned` hook, or is kept as rejected.
     pub(super) is_returned: bool,
 }
 
@@ -37,12 +37,23 @@ impl Workflow<'_> {
         let (name, state) = (self.head.label(), &mut *self.state);
         let refused = |error| match error {
             InterventionError::Unknown(_) => Error::NoSuchActor(format!("{name}: {error}")),
-            InterventionError::Behind(_) | InterventionError::InBacklog(_) => {
-                Error::Unsupported(format!("{name}: {error}"))
-            }
+            InterventionError::Behind(_)
+            | InterventionError::InBacklog(_)
+            | InterventionError::NotRejected(_)
+            | InterventionError::Rejected(_) => Error::Unsupported(format!("{name}: {error}")),
         };
         let unknown = |key| Error::NoSuchActor(format!("{name} has no reminder {key:?}. See `odeon reminders`"));
         match intervention {
+            Intervention::RetryDelivery(id) if state.record.rejected.contains_key(id) => {
+                self.retry_rejected(Some(*id)).map_err(refused)
+            }
+            Intervention::RetryRejected => self.retry_rejected(None).map_err(refused),
+            Intervention::DiscardRejected(id) => self.discard_rejected(*id).map_err(refused),
+            Intervention::DismissDeletion => {
+                let none =
+                    || Error::NoSuchActor(format!("{name} has no cancelled deletion. See `odeon inspect {name}`"));
+                state.record.cancelled_deletion.take().map(drop).ok_or_else(none)
+            }
             Intervention::RetryDelivery(id) => state.outbox.retry(&state.record, *id).map_err(refused),
             Intervention::ReturnDelivery { .. } if state.returns.len() >= ASKERS_MAX => {
                 Err(Error::Full(format!("too many requests are waiting for the deliveries of {name}")))

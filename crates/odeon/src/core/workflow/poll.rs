@@ -69,6 +69,8 @@ impl Workflow<'_> {
         self.state.releases.extract_if(.., is_committed).for_each(|(_, asker)| answer(asker, WorkflowReply::Done));
         self.state.housekeeping.take_if(|(version, _)| *version <= committed);
         self.send(committed);
+        self.keep_rejected();
+        self.report_unresolved();
         self.finish_returns();
         self.poll_tasks(committed);
         self.flush_overflow();
@@ -89,6 +91,7 @@ impl Workflow<'_> {
             || !record.overflow.is_empty()
             || !self.state.releases.is_empty()
             || self.saves.workflow.has_waiting_reminder()
+            || self.state.returns_rejected_after.is_some()
             || self.state.tasks.awaits_commit();
         self.saves.workflow.set(AWAITS_COMMIT, awaits_commit);
         self.schedule();
@@ -220,6 +223,11 @@ impl Workflow<'_> {
         due.filter(|_| may_run && !self.saves.workflow.has_waiting_reminder())
     }
 
+    /// Returns the delivery in the outbox that goes to the `returned` hook next.
+    pub(super) fn next_for_hook(&self) -> Option<DeliveryId> {
+        self.head.kind.has_returned_hook.then(|| self.state.outbox.next_returned()).flatten()
+    }
+
     /// Returns whether the handler for a task's outcome can run.
     pub(super) fn has_task_outcome(&self) -> bool {
         self.state.tasks.has_outcome() && self.state.outbox.pressure() < Pressure::Overfull
@@ -229,7 +237,8 @@ impl Workflow<'_> {
     pub(super) fn schedule(&mut self) {
         let (time, due) = (&self.head.system.clock, self.next_due());
         let is_due = due.is_some_and(|due| due <= time.now());
-        let has_work = is_due || self.state.outbox.next_returned().is_some() || self.has_task_outcome();
+        let has_work =
+            is_due || self.next_for_hook().is_some() || self.has_rejected_for_hook() || self.has_task_outcome();
         if (has_work || self.state.refill_waits) && !self.saves.workflow.has(TICK_QUEUED) {
             self.saves.workflow.set(TICK_QUEUED, true);
             // The work waits behind the messages in the mailbox, so that it cannot starve them. The next instance does it if this one stops.
@@ -246,6 +255,7 @@ impl Workflow<'_> {
             receipts.map(|expires| time.monotonic_at(expires)),
             self.state.outbox.next_retry(now).map(|retry| retry.as_nanos()),
             tasks::next_retry(record).map(|retry| time.monotonic_at(retry)),
+            record.needs_operator().then(|| time.monotonic_at(record.report_at)),
             self.state.housekeeping.map(|(_, at)| at),
             self.watch_failing_delivery().map(|delayed| time.monotonic_at(delayed)),
         ];

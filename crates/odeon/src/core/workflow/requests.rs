@@ -11,7 +11,7 @@ use crate::{
     supervision::Returned,
 };
 use odeon_cluster::workflow::{
-    DeliveryId, Rejection, SentMessage, WorkflowReply, WorkflowRequest,
+    CancellationCause, DeliveryId, Rejection, SentMessage, WorkflowReply, WorkflowRequest,
     outbox::{Pressure, returned_by_operator},
     receipts::Admission,
 };
@@ -109,7 +109,7 @@ impl Workflow<'_> {
     ) -> Option<(Envelope, Job)> {
         let asker = self.admit_attempt((&sender, id, previous), asker)?;
         if senders_fill.is_some() && self.state.record.is_deleting && self.state.outbox.is_blocked(&self.state.record) {
-            self.cancel_deletion(&format!("{sender} cannot continue until it has taken a delivery"));
+            self.cancel_deletion(&CancellationCause::BlockedSender(sender.to_string()));
             self.note_housekeeping(true);
         }
         if let Err(error) = self

@@ -11,8 +11,8 @@ use crate::{
     supervision::{Returned, ReturnedBody},
 };
 use odeon_cluster::workflow::{
-    DeliveryId, Rejection, Reminder, WorkflowRecord, crashes,
-    outbox::{ReturnedDelivery, fail_returned_hook},
+    CancellationCause, DeliveryId, Rejection, Reminder, WorkflowRecord, crashes,
+    outbox::{ReturnedDelivery, fail_returned_hook, take_rejected},
     reminders,
     tasks::EndedTask,
 };
@@ -156,8 +156,11 @@ impl Workflow<'_> {
         self.saves.workflow.set(TICK_QUEUED, false);
         self.state.refill_waits = false;
         let now = self.head.system.clock.now();
-        if let Some(id) = self.state.outbox.next_returned() {
+        if let Some(id) = self.next_for_hook() {
             return Some(DueWork::Returned { may_be_retry: self.state.record.outbox.get(&id)?.is_in_doubt });
+        }
+        if self.has_rejected_for_hook() {
+            return Some(DueWork::Returned { may_be_retry: false });
         }
         let is_due = self.next_due().is_some_and(|due| due <= now);
         // Outcomes and reminders take turns, so that neither starves the other.
@@ -232,25 +235,43 @@ impl Workflow<'_> {
     pub(crate) fn begin_returned(&mut self, version: u64, before: Option<Vec<u8>>) -> Option<Returned> {
         let before = before.map(|state| self.checkpoint(version, state));
         let ((version, _), state) = (self.saves.versions(), &mut *self.state);
-        let ReturnedDelivery { id, to, message, rejection } = state.outbox.take_returned(&mut state.record, version)?;
-        state.returns.iter_mut().for_each(|pending| pending.is_returned |= pending.id == id);
-        let shape = state.record.shapes.get(&message.value.fingerprint).cloned().unwrap_or_default();
-        self.manage(Job::Returned { id, before });
+        let from_outbox = state.outbox.take_returned(&mut state.record, version);
+        let is_new = from_outbox.is_some();
+        let delivery = from_outbox.or_else(|| take_rejected(&mut state.record))?;
+        self.manage(Job::Returned { id: delivery.id, before });
         self.saves.workflow.set(AWAITS_COMMIT, true);
-        self.cancel_deletion("one of its deliveries was returned to it");
+        self.cancel_deletion(&CancellationCause::Returned);
         self.note_use();
         // A handler's error is a normal part of a workflow. The other reasons are usually mistakes.
+        let ReturnedDelivery { to, message, rejection, .. } = &delivery;
         if rejection.reason != Reason::Failed {
             let (actor, delivery, error) = (self.head.label(), &*message.name, &*rejection.text);
             tracing::warn!(%actor, %to, delivery, error, "a delivery was returned to its sender");
         }
+        let returned = self.returned_from(delivery);
+        if is_new {
+            self.publish_returned(&returned);
+        }
+        Some(returned)
+    }
+
+    /// Converts a delivery that has left the outbox, and notes that for the operators who are waiting for it.
+    pub(super) fn returned_from(
+        &mut self,
+        ReturnedDelivery { id, to, message, rejection }: ReturnedDelivery,
+    ) -> Returned {
+        self.state.returns.iter_mut().for_each(|pending| pending.is_returned |= pending.id == id);
+        let shape = self.state.record.shapes.get(&message.value.fingerprint).cloned().unwrap_or_default();
         let (written, bytes) = (message::written_as(&message.value, &shape, 0), message.value.bytes.0.to_vec());
         let Rejection { reason, text, may_have_run } = rejection;
         let body = ReturnedBody::Wire { type_id: message.type_id, written, bytes };
-        let returned = Returned { body, reason, text, to, may_have_run };
-        self.head.system.tell_of(&MessageOrigin::of(Some(self.head.serial), false), &returned);
-        self.head.system.count_dead(&returned);
-        Some(returned)
+        Returned { body, reason, text, to, may_have_run }
+    }
+
+    /// Counts a returned delivery, and shows it as a dead letter.
+    pub(super) fn publish_returned(&self, returned: &Returned) {
+        self.head.system.tell_of(&MessageOrigin::of(Some(self.head.serial), false), returned);
+        self.head.system.count_dead(returned);
     }
 
     /// Applies the outcome of a handler or hook. Returns whether the workflow has to be polled before the next message.

@@ -2,21 +2,50 @@
 
 use super::{
     Workflow, WorkflowSlot, WorkflowState,
-    changes::Change,
+    changes::{Change, stage},
     message::{self, Unreported, sent_message},
     steps::Job,
 };
 use crate::{
-    core::{Envelope, envelope::MessageTable},
+    core::{Envelope, cell::Head, envelope::MessageTable, saves::ActorSaves},
     error::{Error, Result},
     message::Message,
     task::{Attempt, Task, TaskFailed},
 };
 use odeon_cluster::workflow::{
-    StoredTask, TaskOutcome,
-    tasks::{self, AttemptError, AttemptResult, EndedTask, ErrorKind},
+    SentMessage, StoredTask, TaskOutcome, UnixMillis, WorkflowRecord,
+    tasks::{self, Added, AttemptError, AttemptResult, EndedTask, ErrorKind, Tasks, suspects},
 };
 use std::{mem, sync::Arc};
+
+/// Collects a task of the running handler. Returns whether it will be added, which depends on the handler's earlier changes too.
+pub(crate) fn stage_task(saves: &ActorSaves, key: &str, input: SentMessage) -> bool {
+    let is_free = {
+        let state = saves.workflow.lock();
+        state.is_key_taken_by_handler(key).map_or_else(|| tasks::is_key_free(&state.record, key), |is_taken| !is_taken)
+    };
+    stage(saves, Change::RunTask { key: key.into(), input });
+    is_free
+}
+
+/// Prepares the tasks of a loaded record. Those that are active were interrupted by a crash of their actor or their worker.
+pub(super) fn load(head: &Head, record: &mut WorkflowRecord) {
+    let now = head.system.clock.now();
+    for (key, task) in record.tasks.iter_mut().filter(|(_, task)| task.retry_at.is_none()) {
+        if !head.system.tasks.take_survived(task.id) && task.outcome.is_none() {
+            suspects::note_crash(task, attempts_of(head, task), now);
+            if task.has_failed() {
+                tracing::warn!(actor = %head.label(), task = &**key, error = task.error, "a task has failed");
+            }
+        }
+    }
+    tasks::load(record, now);
+}
+
+/// Returns how many attempts of a task may fail.
+fn attempts_of(head: &Head, task: &StoredTask) -> u32 {
+    head.kind.find_task(task.input.type_id).map_or(u32::MAX, |kind| kind.options.attempts)
+}
 
 impl WorkflowSlot {
     /// Returns whether the actor has to keep running for a task.
@@ -44,9 +73,64 @@ impl WorkflowSlot {
 }
 
 impl WorkflowState {
-    pub(super) fn remove_task(&mut self, key: &str) -> Option<StoredTask> {
+    /// Returns whether the running handler has last used a key to run a task, or `None` if it has not used the key.
+    fn is_key_taken_by_handler(&self, key: &str) -> Option<bool> {
+        self.staged.iter().rev().find_map(|change| match change {
+            Change::RunTask { key: other, .. } if **other == *key => Some(true),
+            Change::CancelTask(other) if **other == *key => Some(false),
+            _ => None,
+        })
+    }
+
+    pub(super) fn add_task(&mut self, head: &Head, key: &Arc<str>, task: StoredTask, version: u64) {
+        match self.tasks.add(&mut self.record, key.clone(), task, version) {
+            Added::Skipped(skipped) => {
+                head.system.activity.skipped_run();
+                if skipped.is_power_of_two() {
+                    tracing::info!(actor = %head.label(), task = &**key, skipped, "skipping a run, because the task with its key is unfinished");
+                }
+            }
+            // A handler gets every failure, however many there are.
+            Added::AfterFailure if head.kind.find(TaskFailed::TYPE_ID).is_none() => {
+                for StoredTask { id, error, .. } in self.tasks.remove_excess_failures(&mut self.record, key) {
+                    tracing::warn!(actor = %head.label(), task = &**key, %id, error, "removing a failed task, because its key has too many");
+                }
+            }
+            Added::New | Added::AfterFailure => {}
+        }
+    }
+
+    /// Removes the task with a key, and the failed ones that had it before.
+    pub(super) fn cancel_runs(&mut self, key: &str) {
+        self.remove_task(key);
+        for failed in Tasks::earlier_failures(&self.record, key) {
+            self.remove_task(&failed);
+        }
+    }
+
+    fn remove_task(&mut self, key: &str) -> Option<StoredTask> {
         self.task_attempts.remove(key);
+        self.task_places.remove(key);
         self.tasks.remove(&mut self.record, key)
+    }
+
+    /// Lets the next instance know that the attempts of this one have not crashed the worker.
+    pub(super) fn note_survived_tasks(&self) {
+        for (key, attempt) in &self.task_attempts {
+            self.record.tasks.get(key).into_iter().for_each(|task| attempt.task.0.system.tasks.note_survived(task.id));
+        }
+    }
+
+    /// Takes the places for the suspected tasks that are due, and delays those that get none (WF-13).
+    fn admit_suspects(&mut self, head: &Head, now: UnixMillis) {
+        let is_due = |task: &StoredTask| task.worker_crashes > 0 && task.retry_at.is_some_and(|retry| retry <= now);
+        for (key, task) in self.record.tasks.iter_mut().filter(|(_, task)| is_due(task)) {
+            let places @ 1.. = suspects::places(task, attempts_of(head, task)) else { continue };
+            match head.system.tasks.take_places(places) {
+                Some(places) => drop(self.task_places.insert(key.clone(), places)),
+                None => suspects::wait(task, now),
+            }
+        }
     }
 }
 
@@ -94,6 +178,7 @@ impl Workflow<'_> {
 
     pub(super) fn activate_tasks(&mut self) {
         let (now, state) = (self.head.system.clock.now(), &mut *self.state);
+        state.admit_suspects(self.head, now);
         if tasks::next_retry(&state.record).is_some_and(|retry| retry <= now) {
             self.saves.may_change();
             state.tasks.activate_due(&mut state.record, now, self.saves.versions().0);
@@ -131,6 +216,7 @@ impl Workflow<'_> {
 
     fn end_attempt(&mut self, key: Arc<str>, result: AttemptResult, limit: u32) {
         let (has_message, state) = (matches!(result, Ok(Some(_))), &mut *self.state);
+        state.task_places.remove(&key);
         state.tasks.attempted(&mut state.record, key.clone(), result, (limit, self.head.system.clock.now()));
         if !has_message {
             self.note_housekeeping(true);
@@ -176,7 +262,7 @@ impl Workflow<'_> {
         let sent = match outcome {
             TaskOutcome::Returned(result) => result,
             TaskOutcome::Failed(error) => &sent_message(&TaskFailed {
-                key: key.to_string(),
+                key: task.former_key.as_ref().unwrap_or(key).to_string(),
                 id: task.id.to_string(),
                 error: error.clone(),
                 attempts: task.attempts,
@@ -188,8 +274,16 @@ impl Workflow<'_> {
 
     pub(super) fn put_task_back(&mut self, ended: EndedTask, error: &str) {
         let key = ended.key.clone();
+        let id = ended.task.id;
         tasks::put_back(&mut self.state.record, ended, error, self.head.system.clock.now());
         self.report_task_error(&key);
+        // The key was free for the handler, which may have kept a new task although it has failed.
+        let state = &mut *self.state;
+        if state.is_key_taken_by_handler(&key) == Some(true)
+            && state.record.tasks.get(&key).is_some_and(|task| task.id == id)
+        {
+            state.tasks.set_aside(&mut state.record, &key);
+        }
     }
 
     /// Ends the attempts before the last save.
@@ -197,6 +291,7 @@ impl Workflow<'_> {
         self.take_task_results();
         let state = &mut *self.state;
         let attempts = mem::take(&mut state.task_attempts);
+        state.task_places.clear();
         let has_begun = |key: &str| attempts.get(key).is_some_and(|attempt| !attempt.withdraw());
         state.tasks.stop(&mut state.record, has_begun, self.head.system.clock.now());
     }
@@ -215,7 +310,7 @@ impl Workflow<'_> {
     pub(super) fn cancel_task(&mut self, key: &Arc<str>) -> Result {
         let is_withdrawn = self.state.task_attempts.get(key).is_some_and(Attempt::withdraw);
         let mut task = self.state.remove_task(key).ok_or_else(|| self.unknown_task(key))?;
-        let has_failed = matches!(task.outcome, Some(TaskOutcome::Failed(_)));
+        let has_failed = task.has_failed();
         let is_unhandled = has_failed && task.retry_at.is_some() || self.head.kind.find(TaskFailed::TYPE_ID).is_none();
         if !has_failed {
             task.may_have_run |= task.retry_at.is_none() && !is_withdrawn;
