@@ -130,6 +130,14 @@ fn alone_it_creates_no_default_folder_that_it_does_not_need() {
 }
 
 #[test]
+fn alone_it_refuses_the_data_directory_of_an_agent() {
+    let directory = tempfile::tempdir().unwrap();
+    fs::write(directory.path().join("identity.json"), "{}").unwrap();
+    let log = log_in(directory.path(), "child_that_counts", &[("ODEON_DATA", ".")]);
+    assert!(log.contains("is the data directory of an agent") && !log.contains("visit 1"), "{log}");
+}
+
+#[test]
 fn alone_it_fails_if_it_cannot_create_its_folder() {
     let directory = tempfile::tempdir().unwrap();
     fs::write(directory.path().join(".odeon"), "").unwrap();

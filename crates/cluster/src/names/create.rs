@@ -10,7 +10,7 @@ use super::{
 use crate::directory::{Answer, Command, Declaration, NameRecord, NameState};
 use odeon_protocol::{
     Direct, NodeId, Reason, Serial,
-    control::{Placed, Refusal, Spec},
+    control::{Placed, Policy, Refusal, Spec},
     limits::HELD_FOR,
     peer::Intent,
 };
@@ -220,12 +220,24 @@ impl<R, H: NameContext> NameTurn<'_, R, H> {
         let known = &record.declaration;
         let creates = |work: &&NameWork<R>| work.intent == Intent::Create && record.state == NameState::Dormant;
         let work = self.names.work.get(name).map(|work| &**work).filter(creates);
-        let Some(mut asked) = work.and_then(|_| self.declaration(name).ok()) else { return known.clone() };
+        let Some(mut asked) = work.and_then(|_| self.declaration(name).ok()) else {
+            return self.completed(name, record);
+        };
         if work.and_then(|work| work.spec.as_ref()).is_some_and(|spec| self.host.knows_no_policy(spec)) {
             Arc::make_mut(&mut asked).policy = known.policy.clone();
         }
         let is_other = asked.type_name == known.type_name && !asked.same_actor(known);
         if is_other { asked } else { known.clone() }
+    }
+
+    /// Returns a record's declaration. The default policy stands for the type's, which an import may not have known.
+    fn completed(&self, name: &Arc<str>, record: &NameRecord) -> Arc<Declaration> {
+        let mut declaration = record.declaration.clone();
+        if record.state == NameState::Dormant && declaration.policy == Policy::default() {
+            let bid = Bid { name: name.clone(), declaration: declaration.clone(), follows: record.epoch };
+            Arc::make_mut(&mut declaration).policy = self.host.policy(&Spec { policy: None, ..bid.spec() });
+        }
+        declaration
     }
 
     /// Returns the actor to start for a name that has no declaration.

@@ -53,6 +53,7 @@ pub(crate) async fn run(args: AgentArgs) -> CommandOutcome {
     let embed = args.embed.clone();
     let mut hangups = signals::Hangups::new(args.config.is_some())?;
     let mut config = AgentConfig { recent_log, ..settings::read(args.clone())? };
+    super::state_file::check_data_directory(&config.data)?;
     // The backoff between automatic restarts. It is `None` for the first start, which is not retried.
     let mut pause = None;
     let mut systemd = Systemd::default();

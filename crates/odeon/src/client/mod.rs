@@ -12,6 +12,8 @@ use std::{
 };
 
 #[doc(hidden)]
+pub use crate::local::stopped::{StoppedFolder, StoredActor};
+#[doc(hidden)]
 pub use admin::JsonAnswer;
 pub use admin::{Admin, Failure};
 #[doc(hidden)]

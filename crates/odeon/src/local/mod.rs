@@ -12,6 +12,8 @@ mod states;
 mod troupe;
 mod workflows;
 
+pub(crate) use states::stopped;
+
 use crate::{
     backend::{
         Agent, BoxFuture, Figures, FoundActor, ListedState, Messaging, Names, OutgoingAnswer, OutgoingMessage,

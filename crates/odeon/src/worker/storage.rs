@@ -2,6 +2,7 @@
 
 use crate::{
     error::{Error, Result},
+    local::stopped::{STATES, StoppedFolder},
     system::System,
 };
 use std::{
@@ -15,8 +16,8 @@ use std::{
 const DATA: &str = "ODEON_DATA";
 /// The folder in the working directory that has the default data directory of each program.
 const DEFAULT_PARENT: &str = ".odeon";
-/// The state folder in a data directory.
-const STATES: &str = "states";
+/// The file that only an agent's data directory has.
+const AGENT_IDENTITY: &str = "identity.json";
 
 /// What the program has said about its states.
 #[derive(Default)]
@@ -33,10 +34,11 @@ impl Storage {
     /// Gives a standalone system its state folder, and logs the path. The system's types must be registered.
     pub(super) fn open(self, system: System, program: &str) -> Result<System> {
         let has_durable = system.inner.kinds().iter().any(|kind| kind.durable().is_some());
-        let data = std::env::var_os(DATA).filter(|data| !data.is_empty());
+        let data = std::env::var_os(DATA).filter(|data| !data.is_empty()).map(PathBuf::from);
         let folder = match (self, data) {
             (Self::Folder(folder), _) => folder,
-            (_, Some(data)) => Path::new(&data).join(STATES),
+            (_, Some(data)) if has_durable && is_agents(&data) => return Err(used_by_agent(&data)),
+            (_, Some(data)) => data.join(STATES),
             (Self::DataDirectory, None) if has_durable => default_data_directory(program)?.join(STATES),
             (Self::DataDirectory, None) => return Ok(system),
             (Self::Memory, None) => return Ok(system.in_memory()),
@@ -45,6 +47,19 @@ impl Storage {
         tracing::info!("states are kept in {}", std::path::absolute(folder)?.display());
         Ok(system)
     }
+}
+
+/// Returns whether only an agent has kept states in a data directory.
+fn is_agents(data: &Path) -> bool {
+    data.join(AGENT_IDENTITY).exists() && StoppedFolder::find(data).is_none()
+}
+
+fn used_by_agent(data: &Path) -> Error {
+    Error::other(format!(
+        "{} is the data directory of an agent, whose states a standalone program does not read. Run the program as a \
+         worker of that agent, or set {DATA} to another folder",
+        data.display()
+    ))
 }
 
 /// Creates `.odeon/PROGRAM` if it is missing.

@@ -211,7 +211,7 @@ async fn simultaneous_saves_share_the_journal_and_survive_a_crash() {
         assert!(rounds < 100, "the journal is never used");
         assert_eq!(add_to_all(&system, 1).await, [rounds; 50]);
         fs::remove_dir_all(&crashed).and_then(|()| fs::create_dir(&crashed)).unwrap();
-        let mut files = fs::read_dir(&folder).unwrap().map(Result::unwrap);
+        let mut files = fs::read_dir(&folder).unwrap().map(Result::unwrap).filter(|file| file.file_name() != ".lock");
         let is_copied = files.all(|file| fs::copy(file.path(), crashed.path().join(file.file_name())).is_ok());
         if is_copied && journal.exists() && !journal.with_extension("old").exists() {
             break;

@@ -6,8 +6,12 @@ use crate::{
     commands::{backup::warn_of_unsaved, doctor::convention::many, lists::print_done, state, tables},
     failure::{CommandFailure, CommandOutcome},
 };
+use odeon::client::StoredActor;
+use odeon_node::table::Pages;
 use odeon_protocol::{
     api::{StoredState, request},
+    control::encode,
+    shape::begin_state,
     state::{hex, unhex},
     workflow::{WORKFLOW_FIELD, WorkflowRecord},
 };
@@ -88,8 +92,32 @@ async fn write_states(
         written?;
     }
     export.finish()?;
+    export.warn_of_deliveries();
     warn_of_unsaved(client, "export").await;
     Ok(export.states)
+}
+
+/// Writes the actors of a standalone program's folder, in this order. `file` names that folder in errors.
+pub(super) async fn write_stopped_folder(file: &Path, actors: &[StoredActor], out: &mut File) -> CommandOutcome {
+    let options = ExportOptions { is_counted: true, lost_rows: tables::LostRows::Fail };
+    let mut export = Export { file, options, out: BufWriter::new(out), states: 0, rows: 0, delivering: 0 };
+    for StoredActor { pages, has_state, declaration, .. } in actors {
+        let stored = StoredState {
+            name: pages.owner.to_string(),
+            type_name: pages.type_name.to_string(),
+            declaration: declaration.as_ref().map(|declaration| hex(&encode(declaration))),
+            ..StoredState::default()
+        };
+        if *has_state {
+            export.write_with_rows(pages, stored).await?;
+        } else {
+            // A state without fields leaves the actor as its `start` has made it.
+            let mut state = Vec::new();
+            begin_state(&mut state);
+            export.write_state(StoredState { state: Some(hex(&state)), ..stored }, FORMAT)?;
+        }
+    }
+    export.finish()
 }
 
 struct Export<'a> {
@@ -128,18 +156,23 @@ impl Export<'_> {
     async fn write_with_tables(&mut self, client: &AgentClient, cut: u64, states: Vec<StoredState>) -> CommandOutcome {
         for stored in states {
             let pages = tables::pages_of(client, &stored.name, &stored.type_name, Some(cut));
-            let Some((tables, state)) = tables::read(&pages).await? else { continue };
-            self.write_state(StoredState { state: Some(hex(&state)), ..stored }, TABLES_FORMAT)?;
-            for table in &tables {
-                tables::export_rows(&pages, table, self.options.lost_rows, |mut line| {
-                    line["format"] = TABLES_FORMAT.into();
-                    line["name"] = (*pages.owner).into();
-                    line["table"] = (*table.name).into();
-                    self.rows += 1;
-                    self.write(&line)
-                })
-                .await?;
-            }
+            self.write_with_rows(&pages, stored).await?;
+        }
+        Ok(())
+    }
+
+    async fn write_with_rows(&mut self, pages: &Pages, stored: StoredState) -> CommandOutcome {
+        let Some((tables, state)) = tables::read(pages).await? else { return Ok(()) };
+        self.write_state(StoredState { state: Some(hex(&state)), ..stored }, TABLES_FORMAT)?;
+        for table in &tables {
+            tables::export_rows(pages, table, self.options.lost_rows, |mut line| {
+                line["format"] = TABLES_FORMAT.into();
+                line["name"] = (*pages.owner).into();
+                line["table"] = (*table.name).into();
+                self.rows += 1;
+                self.write(&line)
+            })
+            .await?;
         }
         Ok(())
     }
@@ -150,7 +183,10 @@ impl Export<'_> {
             (true, rows) => self.write(&json!({ "format": TABLES_FORMAT, "states": self.states, "rows": rows }))?,
             (false, _) => {}
         }
-        self.out.flush().map_err(|error| wrong(self.file, error))?;
+        self.out.flush().map_err(|error| wrong(self.file, error))
+    }
+
+    fn warn_of_deliveries(&self) {
         if self.delivering > 0 {
             eprintln!(
                 "warning: {} had unfinished deliveries. If actors ran during the export, importing it can lose or repeat deliveries. \
@@ -158,7 +194,6 @@ impl Export<'_> {
                 many(self.delivering, "actor")
             );
         }
-        Ok(())
     }
 }
 

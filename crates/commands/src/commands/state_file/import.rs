@@ -1,8 +1,8 @@
-//! Checks an export, and stores its states.
+//! Checks an export or the folder of a standalone program, and stores its states.
 
 use super::{
     lines::{Line, lines},
-    wrong,
+    standalone, wrong,
 };
 use crate::{
     client::{AgentClient, INTERRUPTED},
@@ -10,6 +10,7 @@ use crate::{
     failure::{CommandFailure, CommandOutcome},
     output,
 };
+use odeon::client::StoppedFolder;
 use odeon_protocol::{
     api::{NameRow, StateStore, Status, TypeRow, request},
     erase::CollectTree,
@@ -18,6 +19,7 @@ use odeon_protocol::{
 use serde_json::json;
 use std::{
     collections::{BTreeMap, BTreeSet},
+    fmt::Display,
     fs::{self, File},
     io,
     iter::{self, Peekable},
@@ -32,6 +34,31 @@ const IN_FLIGHT_BYTES_MAX: usize = 8 << 20;
 /// An import names at most this many states that the current build would reset.
 const WARNINGS_SHOWN: usize = 10;
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The export that is being imported.
+struct Source<'a> {
+    file: &'a Path,
+    input: File,
+    /// Set if `file` is a standalone program's folder. `input` is then a temporary export of it.
+    folder: Option<StoppedFolder>,
+}
+
+impl<'a> Source<'a> {
+    async fn open(client: &AgentClient, file: &'a Path) -> Result<Self, CommandFailure> {
+        if file.is_dir() {
+            let (input, folder) = standalone::export_of(client, file).await?;
+            return Ok(Self { file, input, folder: Some(folder) });
+        }
+        Ok(Self { file, input: open(file).map_err(|error| wrong(file, error))?, folder: None })
+    }
+
+    fn wrong_at(&self, line: usize, why: impl Display) -> CommandFailure {
+        match self.folder {
+            Some(_) => wrong(self.file, why),
+            None => wrong(self.file, format_args!("line {line}: {why}")),
+        }
+    }
+}
 
 /// Opens the file so that it can be read twice.
 fn open(file: &Path) -> io::Result<File> {
@@ -89,7 +116,8 @@ impl KnownNames {
 }
 
 /// Checks the whole file, and returns the number of its states.
-fn check(file: &Path, input: &File, known: &KnownNames, partial: bool) -> Result<u64, CommandFailure> {
+fn check(source: &Source<'_>, known: &KnownNames, partial: bool) -> Result<u64, CommandFailure> {
+    let Source { file, input, .. } = source;
     let (mut seen, mut counted, mut needs_count) = (BTreeSet::new(), None, false);
     let (mut found_rows, mut counted_rows) = (0, 0_u64);
     for line in lines(file, input) {
@@ -100,7 +128,7 @@ fn check(file: &Path, input: &File, known: &KnownNames, partial: bool) -> Result
             }
             (_, Line::Row(_)) => found_rows += 1,
             (number, Line::State(ImportedState { name, type_name, .. }, has_format)) => {
-                let at = |why: &str| wrong(file, format_args!("line {number}: {name}: {why}. Nothing was imported"));
+                let at = |why: &str| source.wrong_at(number, format_args!("{name}: {why}. Nothing was imported"));
                 if let Some(expected) = known.expected_type(&name).filter(|expected| *expected != type_name) {
                     return Err(at(&format!("this name has type {expected}, but the line's type is {type_name}")));
                 }
@@ -162,10 +190,10 @@ pub(crate) async fn import(
     partial: bool,
     as_json: bool,
 ) -> CommandOutcome {
-    let input = open(file).map_err(|error| wrong(file, error))?;
-    let total = check(file, &input, &KnownNames::fetch(client, replace).await?, partial)?;
+    let source = Source::open(client, file).await?;
+    let total = check(&source, &KnownNames::fetch(client, replace).await?, partial)?;
     tokio::select! {
-        stored = store(client, (file, &input), total, replace, as_json) => stored,
+        stored = store(client, &source, total, replace, as_json) => stored,
         _ = crate::signals::wait() => {
             output::note("The import was interrupted. Each state is either imported whole or unchanged, and the command can be repeated");
             std::process::exit(INTERRUPTED)
@@ -173,20 +201,12 @@ pub(crate) async fn import(
     }
 }
 
-async fn store(
-    client: &AgentClient,
-    (file, input): (&Path, &File),
-    total: u64,
-    replace: bool,
-    as_json: bool,
-) -> CommandOutcome {
+async fn store(client: &AgentClient, source: &Source<'_>, total: u64, replace: bool, as_json: bool) -> CommandOutcome {
     let (mut in_flight, mut bytes, mut count, mut unnamed, mut reported) = (JoinSet::new(), 0, 0, 0, Instant::now());
-    let (mut lines, mut warnings) = (lines(file, input).peekable(), 0);
+    let (mut lines, mut warnings) = (lines(source.file, &source.input).peekable(), 0);
     let interrupted = |number, count, CommandFailure { code, text, .. }| {
-        let text = format!(
-            "line {number}: {text}. At least {count} of {total} states were imported, and the command can be repeated"
-        );
-        CommandFailure::new(code, wrong(file, text).text)
+        let text = format!("{text}. At least {count} of {total} states were imported, and the command can be repeated");
+        CommandFailure::new(code, source.wrong_at(number, text).text)
     };
     while lines.peek().is_some() || !in_flight.is_empty() {
         if in_flight.len() < IN_FLIGHT_MAX
@@ -226,7 +246,7 @@ async fn store(
             many(unnamed as usize, "state")
         ));
     }
-    if count > 1 {
+    if count > 1 && source.folder.is_none() {
         output::note(format!("An export is not a consistent snapshot. {NOT_EXACTLY_ONCE}"));
     }
     print_done(&json!({ "states": count }), as_json, &format!("{} imported", many(count, "state")));

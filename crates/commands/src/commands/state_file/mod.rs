@@ -10,9 +10,11 @@
 mod export;
 mod import;
 mod lines;
+mod standalone;
 
 pub(super) use export::{ExportOptions, export};
 pub(super) use import::import;
+pub(super) use standalone::check_data_directory;
 
 use crate::failure::CommandFailure;
 use std::{fmt::Display, path::Path};

@@ -1,13 +1,14 @@
 //! A folder of state files, and the thread that reads and writes them.
 //!
-//! Reads go through the same queue as writes, so an actor never starts from a state that is still being written. The file `.lock`
-//! is locked while a program uses the folder. A few saves go directly to their files, and more share a [`GroupCommit`].
+//! Reads go through the same queue as writes, so an actor never starts from a state that is still being written. A few
+//! saves go directly to their files, and more share a [`GroupCommit`].
 
 use super::{
     creations::StoredCreation,
     file::{CREATION, FileError, StateFile, path_of},
     group_commit::{GroupCommit, StateReader},
     journal::Record,
+    lock::{FORMAT_FILE, FolderLock},
     page_files::PageFolders,
     scan::{RenamedFiles, Scan},
 };
@@ -21,13 +22,12 @@ use odeon_protocol::{
     state::StateBytes,
     table::{PageReply, PageRequest},
 };
-use rustix::fs::{FlockOperation, flock};
 use std::{
     collections::{HashMap, HashSet},
     fmt::Display,
-    fs::{self, DirBuilder, File, OpenOptions},
+    fs::{self, DirBuilder, File},
     io, mem,
-    os::unix::fs::{DirBuilderExt, OpenOptionsExt},
+    os::unix::fs::DirBuilderExt,
     path::{Path, PathBuf},
     sync::{
         Arc,
@@ -72,11 +72,7 @@ impl StateFolder {
             Error::other(format!("cannot store states at {}: {error}", path.display()))
         };
         DirBuilder::new().recursive(true).mode(0o700).create(folder).map_err(|error| at(folder, &error))?;
-        let path = folder.join(".lock");
-        let lock = OpenOptions::new().create(true).truncate(false).write(true).mode(0o600).open(&path);
-        let lock = lock.map_err(|error| at(&path, &error))?;
-        flock(&lock, FlockOperation::NonBlockingLockExclusive)
-            .map_err(|_| at(folder, &"the folder is in use by another program. Stop that program, or give each program its own folder, for example with ODEON_DATA"))?;
+        let lock = FolderLock::acquire(folder).map_err(|error| at(folder, &error))?;
         // The program may change its working directory later.
         let path = std::path::absolute(folder).map_err(|error| at(folder, &error))?;
         let group = GroupCommit::open(&path).map_err(|error| at(folder, &error))?;
@@ -148,7 +144,7 @@ fn serve(
     renamed: &RenamedFiles,
     mut tables: PageFolders,
     queue: &mpsc::Receiver<Request>,
-    _lock: &File,
+    _lock: &FolderLock,
 ) {
     loop {
         let first = match group.due() {
@@ -264,7 +260,7 @@ fn read(states: &StateReader, name: &str, renamed: Option<&PathBuf>) -> Loaded {
     match states.read(name) {
         Ok(file) => Ok(Some(file.state)),
         // Without the folder, a missing file does not show that the actor is new.
-        Err(error) if error.is_missing() && path.with_file_name(".lock").exists() => {
+        Err(error) if error.is_missing() && path.with_file_name(FORMAT_FILE).exists() => {
             match renamed.map(|other| (other, StateFile::read(other))) {
                 Some((other, Err(error @ FileError::Renamed { .. }))) => Err(error.at(other)),
                 _ => Ok(None),

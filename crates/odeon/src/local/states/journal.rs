@@ -23,6 +23,7 @@ use std::{
 
 const CURRENT: &str = "journal";
 const OLD: &str = "journal.old";
+pub(super) const FILES: [&str; 2] = [CURRENT, OLD];
 const MAGIC: &str = "odj1";
 const HEADER_BYTES: usize = MAGIC.len() + 8 + 8;
 

@@ -6,10 +6,12 @@ mod folder;
 mod group_commit;
 mod index;
 mod journal;
+mod lock;
 mod memory;
 mod page_files;
 mod review;
 mod scan;
+pub(crate) mod stopped;
 
 use crate::{
     backend::{BoxFuture, ListedState},

@@ -7,16 +7,20 @@ use super::{
     folder::{refusal, remove, sync_folder},
     group_commit::StateReader,
 };
+use odeon_cluster::table::Pages;
 use odeon_protocol::{
+    erase::boxed,
     state::StateBytes,
     table::{PageAction, PageReply, PageRequest, PageWrite, StoredTable},
 };
 use std::{
     collections::HashSet,
     fs::{self, DirBuilder, File},
+    future::ready,
     io::{self, Write},
     os::unix::fs::DirBuilderExt,
     path::{Path, PathBuf},
+    sync::Arc,
 };
 
 /// The extension of the folder with an actor's tables.
@@ -62,6 +66,13 @@ impl PageFolders {
         }
         Ok(())
     }
+}
+
+/// Returns a reader for an actor's state and tables, which reads the files on the calling thread.
+pub(super) fn pages_of(states: &StateReader, owner: &Arc<str>, type_name: &str) -> Pages {
+    let states = states.clone();
+    let send = Box::new(move |request| boxed(ready(PageFolders::default().answer(&states, request))));
+    Pages { owner: owner.clone(), type_name: type_name.into(), send }
 }
 
 fn read(path: &Path) -> io::Result<Option<StateBytes>> {

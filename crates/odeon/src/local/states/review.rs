@@ -2,17 +2,17 @@
 //!
 //! A type is reviewed when the folder is opened, or else before its first actor loads a state.
 
-use super::{LocalStates, Place, file::StateFile, group_commit::StateReader, page_files::PageFolders};
+use super::{LocalStates, Place, group_commit::StateReader, page_files::pages_of};
 use crate::core::ActorType;
 use odeon_cluster::rollout::{
     WorkerSchema,
     start::{ChangedTypes, SchemaRecords, StartTerms, Verdict},
 };
-use odeon_cluster::table::{Pages, has_tables, run_now};
+use odeon_cluster::table::{has_tables, run_now};
 use odeon_cluster::workflow::overflow::with_backlog;
-use odeon_protocol::{Reason, control::Refusal, erase::boxed};
+use odeon_protocol::{Reason, control::Refusal};
 use parking_lot::Mutex;
-use std::{collections::HashMap, fs, future::ready, io, ops::Bound, path::Path, sync::Arc, time::UNIX_EPOCH};
+use std::{collections::HashMap, fs, io, ops::Bound, path::Path, sync::Arc, time::UNIX_EPOCH};
 
 const ALLOW_DATA_LOSS: &str = "ODEON_ALLOW_DATA_LOSS";
 
@@ -100,11 +100,11 @@ fn review(
     // A damaged file is reported when its actor starts.
     let read = |name: &Arc<str>| states.read(name).ok();
     for file in others.iter().filter_map(read) {
-        let whole = run_now(with_backlog(&pages_of(states, kind, &file), &file.state.0))?;
+        let whole = run_now(with_backlog(&pages_of(states, &file.name, kind.name), &file.state.0))?;
         review.check_messages(&file.name, "", whole.as_deref().unwrap_or(&file.state.0));
     }
     for file in own.iter().filter_map(read) {
-        let pages = pages_of(states, kind, &file);
+        let pages = pages_of(states, &file.name, kind.name);
         let whole = run_now(with_backlog(&pages, &file.state.0))?;
         review.check_state(&file.name, kind.name, file.id.epoch, whole.as_deref().unwrap_or(&file.state.0));
         if has_tables(&file.state.0) {
@@ -125,12 +125,6 @@ fn review(
     }
     accepted.problems(time).iter().for_each(|problem| tracing::warn!("this build changes stored data: {problem}"));
     Ok(accepted)
-}
-
-fn pages_of(states: &StateReader, kind: &ActorType, file: &StateFile) -> Pages {
-    let states = states.clone();
-    let send = Box::new(move |request| boxed(ready(PageFolders::default().answer(&states, request))));
-    Pages { owner: file.name.clone(), type_name: kind.name.into(), send }
 }
 
 /// Without usable records, the review relies on the schemas in the states.

@@ -6,6 +6,7 @@ use super::{
     group_commit::StateReader,
     page_files::{PageFolders, TABLES},
 };
+use odeon_protocol::control::Refusal;
 use std::{
     collections::HashMap,
     fs, io,
@@ -25,6 +26,8 @@ pub(super) struct Scan {
     pub(super) unreadable: Vec<Arc<str>>,
     pub(super) renamed: RenamedFiles,
     pub(super) tables: PageFolders,
+    /// Describes one of the files that cannot be used.
+    pub(super) first_error: Option<Refusal>,
 }
 
 impl Scan {
@@ -44,6 +47,7 @@ impl Scan {
             };
             if let Err(error) = read {
                 tracing::error!(file = %path.display(), %error, "a file in the state folder cannot be used");
+                scan.first_error.get_or_insert_with(|| error.at(&path));
             }
         }
         for file in states.all_journaled() {
