@@ -33,7 +33,7 @@ fn a_host_of_another_protocol_version_gets_a_clear_error() {
     let mut joiner = Agent::spawn_of(&apart, &name, &format!("{ip}:0"), &data, &args);
     let ended = joiner.ends();
     assert_ne!(ended.code, 0, "{ended:?}");
-    let wanted = "the remote agent uses protocol version 1, but this one uses version 2. \
+    let wanted = "the remote agent uses protocol version 2, but this one uses version 3. \
                   Run the same Odeon version on both sides";
     assert!(ended.err.contains(wanted), "{ended:?}");
 
@@ -41,7 +41,7 @@ fn a_host_of_another_protocol_version_gets_a_clear_error() {
     let member = &mut convention.agents[1];
     assert!(member.stop(), "{}", member.log());
     member.again_as(&apart, &[]);
-    let wanted = "uses a different protocol version. Run the same Odeon version on both sides";
+    let wanted = "cannot run in one cluster. Stop all agents, and start them with the same release";
     says(&convention.agents[1], wanted);
     wait_for("the other side to say so, too", || {
         let found = convention.agents[0].odeon(&["doctor"]).out;

@@ -101,13 +101,38 @@ fn a_host_whose_clock_has_jumped_fires_no_reminder_early() {
 
 #[test]
 #[ignore = "needs faketime: .ci/run clocks"]
-fn an_idempotency_key_of_format_3_is_honoured_within_its_day() {
-    const KEY_USED_AT_SECONDS: u64 = 1_798_586_092;
-    let (data, probe) = (copy_of_data("3"), format!("{} workflows v1", executable("probe").display()));
-    let offset = (KEY_USED_AT_SECONDS + 3600).cast_signed() - (workflows::unix_millis() / 1000).cast_signed();
+fn the_idempotency_keys_of_earlier_formats_are_honoured_within_their_day() {
+    assert_key_is_honoured("3", 1_798_586_092);
+    assert_key_is_honoured("4", 1_799_090_245);
+}
+
+fn assert_key_is_honoured(format: &str, used_at_seconds: u64) {
+    let (data, probe) = (copy_of_data(format), format!("{} workflows v1", executable("probe").display()));
+    let offset = (used_at_seconds + 3600).cast_signed() - (workflows::unix_millis() / 1000).cast_signed();
     let (program, quic) = (at(&format!("{offset:+}"), data.path()), free_address("127.0.9.3"));
     let mut agent = Agent::spawn_of(&program, "h1", &quic, &data.path().join("h1"), &["--worker", &probe]);
     agent.ready();
     let repeated = agent.json(&["ask", "probe.careful/keyed", "Raise", r#"{"by": 7}"#, "--idempotency-key", "once"]);
     assert_eq!((repeated, crate::store::value(&agent, "keyed")), (7.into(), 8.into()));
+}
+
+#[test]
+#[ignore = "needs faketime: .ci/run clocks"]
+fn an_upgrade_finishes_although_all_certificates_have_expired() {
+    let scripts = tempfile::tempdir().expect("a directory");
+    let mut convention = Convention::start(3, &[]);
+    let token = convention.token("member");
+    convention.spawn(&token, &[]).ready();
+    wait_for("three voters", || (convention.agents[0].json(&["status"])["failover"] == true).then_some(()));
+    convention.agents.iter_mut().for_each(Agent::kill);
+    let later = at("+3d", scripts.path());
+    for agent in &mut convention.agents {
+        let path = agent.data.join("identity.json");
+        let record = std::fs::read_to_string(&path).expect("it is there");
+        let earlier = record.replace(r#""version": 2"#, r#""version": 1"#);
+        assert_ne!(earlier, record);
+        std::fs::write(path, earlier).expect("it is writable");
+        agent.again_as(&later, &[]);
+    }
+    convention.agents.iter_mut().for_each(Agent::ready);
 }

@@ -32,8 +32,8 @@ fn releases_notes_and_fixtures_agree() {
         let (version, commit, format) = (row[0], row[1], row[2]);
         assert!(fixtures.contains(&format!("`{format}` was written by {version} (`{commit}`)")), "{row:?}");
         assert!(path(&format!("tests/data/{format}/h1/directory.redb")).exists(), "{row:?}");
-        // The first release has no durable state that a rolling upgrade could lose.
-        for file in [".ci/long", "tests/upgrade/mod.rs"] {
+        // The first release has no durable state that an upgrade could lose.
+        for file in [".ci/long", "tests/upgrade/releases.rs"] {
             assert!(version == "0.1.0" || read(file).contains(commit), "{file} lacks {row:?}");
         }
     }

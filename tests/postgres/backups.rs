@@ -3,7 +3,7 @@
 use super::server::Postgres;
 use crate::{
     harness::{Convention, copy_of_data},
-    store::{backups::restore, format_2, format_3, load, raise, text, value, worker},
+    store::{backups::restore, format_2, format_3, format_4, load, raise, text, value, worker},
 };
 
 pub(super) fn with_state(url: &str) -> Vec<&str> {
@@ -45,4 +45,12 @@ fn the_tables_of_format_3_open() {
     let (server, data) = (Postgres::new(), copy_of_data("3"));
     server.sql(&std::fs::read_to_string(data.path().join("postgres.sql")).expect("it is there"));
     format_3::assert_complete(&format_3::start(&data.path().join("postgres-h1"), &["--state", &server.url()]), 1);
+}
+
+#[test]
+#[ignore = "needs Postgres"]
+fn the_tables_of_format_4_open() {
+    let (server, data) = (Postgres::new(), copy_of_data("4"));
+    server.sql(&std::fs::read_to_string(data.path().join("postgres.sql")).expect("it is there"));
+    format_4::assert_complete(&format_4::start(&data.path().join("postgres-h1"), &["--state", &server.url()]), 1);
 }

@@ -45,7 +45,9 @@ pub(crate) fn assert_complete(agent: &Agent, last: i64) {
     );
 
     let reminders = wait_for("the overdue reminder to fire", || {
-        Some(agent.json(&["reminders"])).filter(|list| list.as_array().map(Vec::len) == Some(1))
+        let mut list = agent.json(&["reminders"]).as_array()?.clone();
+        list.retain(|reminder| reminder["name"].as_str().is_some_and(|name| name.starts_with("probe.")));
+        (list.len() == 1).then_some(list)
     });
     assert_eq!(reminders[0]["due"], YEAR_2100);
     assert_eq!(

@@ -4,6 +4,7 @@ pub(crate) mod backups;
 mod fork;
 pub(crate) mod format_2;
 pub(crate) mod format_3;
+pub(crate) mod format_4;
 mod lifecycle;
 pub(crate) mod load;
 mod old_voter;

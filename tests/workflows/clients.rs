@@ -56,11 +56,6 @@ impl Asks {
         Self::spawn(convention, count, (AT_ONCE, None), request)
     }
 
-    /// Sends up to ten asks a second until [`Self::stop`] is called.
-    pub(crate) fn steady(convention: &Convention, request: impl Fn(usize) -> Request + Send + Sync + 'static) -> Self {
-        Self::spawn(convention, ENDLESS, (3, Some(Duration::from_millis(300))), request)
-    }
-
     /// Sends up to this many asks a second until [`Self::stop`] is called.
     pub(crate) fn paced(
         convention: &Convention,

@@ -3,7 +3,7 @@
 
 pub(crate) mod clients;
 mod operations;
-mod payments;
+pub(crate) mod payments;
 mod scale;
 pub(crate) mod tasks;
 pub(crate) mod transfers;

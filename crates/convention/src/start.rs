@@ -11,6 +11,7 @@ use crate::{
         admission::{JoinDesk, authority},
         joining,
         remote::ClientDesk,
+        upgrade,
     },
     peers::connections::PeerConnections,
     probe::convention_at,
@@ -87,7 +88,10 @@ pub async fn start(
             return Err(ConventionStartError::Refused(joining::NO_WITNESS.into()));
         }
         Some(belonging) => belonging,
-        None => enter(config, &data, &key, &socket).await?,
+        None => {
+            data.mark_migrated()?;
+            enter(config, &data, &key, &socket).await?
+        }
     };
     let identity = identity(key, &belonging)?;
     let recovery = GoesBy::new(match &belonging.recovery_proof[..] {
@@ -99,6 +103,11 @@ pub async fn start(
     let endpoint = Endpoint::on(socket, identity, settings).map_err(|error| other(&error))?;
     if known {
         check_join_addresses(config, &endpoint).await?;
+    }
+    if data.needs_migration() {
+        upgrade::await_voters(config, &data, &belonging, &endpoint).await.map_err(|error| other(&error))?;
+        data.mark_migrated()?;
+        tracing::info!("migrating the data directory; earlier releases refuse it from now on");
     }
     let runtimes = [runtime::Handle::current(), large];
     let medium = Medium::File(data.directory_file());

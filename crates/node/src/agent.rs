@@ -427,7 +427,7 @@ fn join<'a>(
             sleep(PROBES_AFTER).await;
             port = HttpPort::open(config).await?;
             if let Some(port) = &port {
-                port.serve_while_joining().await;
+                port.serve_while_joining(config.data.clone()).await;
             }
             pending::<Result<(), StartError>>().await
         };

@@ -99,6 +99,6 @@ pub use time::Time;
 
 /// The version of everything in this crate that crosses a process boundary.
 ///
-/// Two processes communicate only if their versions are equal. Otherwise the `Hello` exchange fails with an explanation.
+/// Two processes communicate only if their versions are equal. Otherwise their handshake fails with an explanation.
 /// The Cargo feature `next-protocol` raises it by one, for tests of that failure.
-pub const PROTOCOL_VERSION: u8 = if cfg!(feature = "next-protocol") { 2 } else { 1 };
+pub const PROTOCOL_VERSION: u8 = if cfg!(feature = "next-protocol") { 3 } else { 2 };

@@ -103,5 +103,15 @@ stop -KILL
 rm -rf {./*h1,three/*}/{lock,agent.sock,unpacked,reserve*}
 sed -i "s|$PWD|tests/data/4|" h1/events.jsonl
 
+# The first frame of a process.
+python3 - "$scratch/socket" >hello <<'END'
+import socket, subprocess, sys
+listener = socket.socket(socket.AF_UNIX)
+listener.bind(sys.argv[1])
+listener.listen()
+subprocess.Popen(["odeon", "--agent", sys.argv[1], "health"])
+sys.stdout.buffer.write(listener.accept()[0].recv(65536))
+END
+
 unset ODEON_AGENT
 python3 club.py club-states || test -s club-states/journal

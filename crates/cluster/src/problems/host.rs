@@ -32,6 +32,15 @@ pub fn refused_build(host: &str, why: &str) -> Problem {
     Problem::new(ProblemKind::BuildRefused, host, cause, format!("See `odeon workers` on {host}"))
 }
 
+/// Describes a deployment that was built for another protocol.
+#[must_use]
+pub fn outdated_deployment(name: &str, why: &str) -> Problem {
+    let cause = format!("the deployment {name} needs rebuilding: {why}");
+    let remedy =
+        format!("Then run `odeon deploy {name} PATH`. Until then, its actors keep their states and do not run");
+    Problem::new(ProblemKind::BuildRefused, name, cause, remedy)
+}
+
 /// Describes the actors of one type whose saves fail.
 #[must_use]
 pub fn unsaved(host: &str, of: &UnsavedStates, now: UnixMillis) -> Problem {

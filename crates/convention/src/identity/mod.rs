@@ -16,6 +16,7 @@
 //!   voter that forgot its vote could split the cluster.
 //! - **ID-5.** A host that has learned that its log predates a recovery of the name directory refuses to start again.
 //! - **ID-6.** A log is never reused in another cluster, because its entries would be mistaken for that cluster's entries.
+//! - **ID-7.** The record keeps the version of an earlier release until [`DataDir::mark_migrated`], so that release can still open it.
 
 use odeon_cluster::forming::Promise;
 use odeon_protocol::{Boot, ConventionId, NodeId};
@@ -41,8 +42,8 @@ pub(crate) const WAITS: &str = "waits-for";
 pub const DIRECTORY: &str = "directory.redb";
 /// The file with the state replica.
 pub const STATES: &str = "states.redb";
-/// The format version of the record. Any other version is rejected.
-const VERSION: u32 = 1;
+/// The format version of the record, which also marks the whole data directory. Releases up to 0.1.3 accept only version 1.
+const VERSION: u32 = 2;
 /// The number of hosts whose notices of a fork are kept.
 const FORKS_MAX: usize = 16;
 
@@ -326,6 +327,20 @@ impl DataDir {
         *self.lock.lock() = None;
     }
 
+    /// Returns whether the data directory still belongs to an earlier release.
+    #[must_use]
+    pub fn needs_migration(&self) -> bool {
+        self.record.lock().version < VERSION
+    }
+
+    /// Makes earlier releases refuse the data directory. This has to precede any change that they would misread.
+    ///
+    /// # Errors
+    /// Returns `Io` for file system errors.
+    pub fn mark_migrated(&self) -> Result<(), DataDirError> {
+        if self.needs_migration() { self.change(|record| record.version = VERSION) } else { Ok(()) }
+    }
+
     /// Returns the path of the data directory.
     #[must_use]
     pub fn path(&self) -> &Path {
@@ -515,7 +530,7 @@ fn read(path: &Path) -> Result<Option<IdentityRecord>, DataDirError> {
         }
     };
     let record: IdentityRecord = serde_json::from_slice(&text).map_err(|error| damaged(error.to_string()))?;
-    if record.version != VERSION {
+    if !(1..=VERSION).contains(&record.version) {
         return Err(damaged(format!("it has version {}, but this Odeon build uses version {VERSION}", record.version)));
     }
     Ok(Some(record))

@@ -12,3 +12,4 @@ pub(crate) mod remote;
 pub(crate) mod replacement;
 pub(crate) mod token_out;
 pub(crate) mod tokens;
+pub(crate) mod upgrade;

@@ -328,6 +328,7 @@ impl Controller {
             WorkerEvent::UnitStopped { unit, why } => {
                 _ = self.processes.units.get_mut(&unit).map(|unit| unit.why = why)
             }
+            WorkerEvent::OtherProtocol { unit, why } => self.on_other_protocol(unit, why),
             WorkerEvent::UnitEnded { unit } => self.on_unit_ended(unit),
             WorkerEvent::NotWelcomed { process } => self.on_closed(process, None),
         }

@@ -1,5 +1,6 @@
 //! `odeon deploy`, `rollback` and `undeploy`, on the host that is asked.
 
+use super::report;
 use crate::{
     builds::BuildStore,
     host_query::{PlannedStop, StopScope},
@@ -12,7 +13,7 @@ use odeon_cluster::{
 use odeon_convention::ConventionHandle;
 use odeon_protocol::{
     Reason,
-    api::{DeployReply, UndeployReply, UploadReply},
+    api::{DeployReply, DeploymentHost, UndeployReply, UploadReply},
     control::Refusal,
     deployment::{DeployRequest, DeployStep, RolloutRecord},
     erase::CollectTree,
@@ -150,7 +151,12 @@ impl Operator {
                         },
                     )
                 }
-                Response::Unchanged(announcement) => (None, announcement),
+                Response::Unchanged(announcement) => {
+                    if !has_aborted {
+                        self.check_runnable(name).await?;
+                    }
+                    (None, announcement)
+                }
                 Response::Running(attempt, announcement) => (Some(attempt), announcement),
                 Response::Begin(attempt, rollout, terms, mut announcement) => {
                     announcement.warnings.extend(warning);
@@ -159,6 +165,16 @@ impl Operator {
                 }
             };
             return Ok(self.reply(name, attempt, &announcement, has_aborted));
+        }
+    }
+
+    /// Refuses to report success for a current version that needs rebuilding.
+    async fn check_runnable(&self, name: &str) -> Result<(), Refusal> {
+        let deployments = report::list(self.convention.clone()).await?;
+        let mut hosts = deployments.iter().filter(|deployment| deployment.name == name).flat_map(|found| &found.hosts);
+        match hosts.find(|host| host.state == DeploymentHost::NEEDS_REBUILDING) {
+            Some(host) => Err(Refusal::new(Reason::StartFailed, format!("{name}: {}", host.detail))),
+            None => Ok(()),
         }
     }
 

@@ -33,7 +33,7 @@ pub(crate) fn host_entry(host: &str, status: HostStatus, is_rolling_out: bool) -
         version: status.version,
         state: status.state.to_owned(),
         detail: status.detail,
-        settled: !is_rolling_out && matches!(status.state, "running" | "failed"),
+        settled: !is_rolling_out && matches!(status.state, "running" | "failed" | DeploymentHost::NEEDS_REBUILDING),
         moved: status.moved,
         silence_p50_ms: status.downtime.map(|(p50, _)| p50),
         silence_p99_ms: status.downtime.map(|(_, p99)| p99),

@@ -95,6 +95,8 @@ pub(crate) struct Review {
     pub(crate) state: Arc<Mutex<ReviewState>>,
     pub(crate) name: String,
     pub(crate) duty: RolloutDuty,
+    /// The number of the current version, if it needs rebuilding. The new one is then reviewed like a first version.
+    pub(crate) outdated: Option<u64>,
     pub(crate) new: Reviewed,
     /// The offered version, or the workers from `--worker` that the new version replaces.
     pub(crate) old: Vec<Reviewed>,
@@ -118,7 +120,8 @@ impl Review {
                 old.get_or_insert_with(WorkerSchema::default).extend(&schema);
             }
         }
-        let has_version = directory.deployments().get(&self.name).is_some_and(|record| record.current.is_some());
+        let has_version = self.outdated.is_none()
+            && directory.deployments().get(&self.name).is_some_and(|record| record.current.is_some());
         let is_next_version = !self.duty.terms.is_rollback && (has_version || !self.old.is_empty());
         let rule = if is_next_version { RenameRule::AnyTypes } else { RenameRule::CompatibleTypes };
         let mut plan = old.as_ref().map(|old| Plan::compare_under(rule, old, &new)).unwrap_or_default();
@@ -154,7 +157,8 @@ impl Review {
         }
         self.ask_legacy_workers(&mut plan).await?;
         let unsaved = self.check_unsaved(&directory, &mut plan).await;
-        let items = plan.items().map(|item| PlanItem { text: new.translate(&item.text), ..item.clone() }).collect();
+        let items = plan.items().map(|item| PlanItem { text: new.translate(&item.text), ..item.clone() });
+        let items = items.chain(self.outdated.map(no_rollback_to)).collect();
         self.state.lock().plan = Some(HostPlan { attempt: self.duty.attempt, items });
         if let Some(why) = plan.refusal(&self.duty.terms, self.duty.no_way_back).or(unsaved) {
             self.wait_for_first_host().await;
@@ -312,6 +316,12 @@ impl Review {
         self.router.control_if_there(worker, &question(request)).then_some(())?;
         timeout(within, answer).await.ok()?.ok()
     }
+}
+
+/// Tells the operator that a version cannot return. This needs no flag, because the rollout does not cause it.
+fn no_rollback_to(outdated: u64) -> PlanItem {
+    let text = "it was built for another protocol, so it cannot run again".to_owned();
+    PlanItem { severity: Severity::NoRollback, subject: format!("version {outdated}"), text }
 }
 
 /// Passes each state of a page to `check`, and lets other tasks run in between.

@@ -11,9 +11,10 @@ use crate::{
     observe::metrics::Metrics,
 };
 use axum::{Json, Router, http::StatusCode, routing::get};
+use odeon_convention::identity::waits_for;
 use odeon_protocol::{Reason, api::Health, control::Refusal};
 use odeon_sys::task::run_blocking;
-use std::{io, net::SocketAddr, sync::Arc, time::Duration};
+use std::{io, net::SocketAddr, path::PathBuf, sync::Arc, time::Duration};
 use tokio::{net::TcpListener, time::sleep};
 use tokio_util::sync::CancellationToken;
 use tracing::info;
@@ -48,13 +49,17 @@ impl HttpPort {
     }
 
     /// Reports that the agent is alive but not ready, until the future is dropped.
-    pub(crate) async fn serve_while_joining(&self) {
-        let not_ready =
-            Health { ready: false, waiting_for: Some("cluster membership".to_owned()), ..Health::default() };
+    pub(crate) async fn serve_while_joining(&self, data: PathBuf) {
+        let not_ready = move || async move {
+            let why = run_blocking(move || waits_for(&data)).await.flatten();
+            let waiting_for = format!("cluster membership{}", why.map(|why| format!(": {why}")).unwrap_or_default());
+            let health = Health { ready: false, waiting_for: Some(waiting_for), ..Health::default() };
+            (StatusCode::SERVICE_UNAVAILABLE, Json(health))
+        };
         let text = "the agent is waiting to join the cluster. Its log has the reason";
         let routes = Router::new()
             .route("/healthz", get(|| async { "alive\n" }))
-            .route("/readyz", get(|| async { (StatusCode::SERVICE_UNAVAILABLE, Json(not_ready)) }))
+            .route("/readyz", get(not_ready))
             .fallback(move || async move { HttpError::from(Refusal::new(Reason::Unreachable, text)) });
         let stop = CancellationToken::new();
         // A connection that stayed open would keep getting these routes.

@@ -307,6 +307,7 @@ impl Survivor {
             move |source| RecoverError::Io { path, doing, source }
         };
         let beginning = self.beginning()?;
+        self.data.mark_migrated()?;
         let new = self.files.log.sibling("directory.redb.new");
         // An earlier attempt may have left the file. After a failure it would be in the way on a full disk.
         _ = new.remove();

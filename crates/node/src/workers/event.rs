@@ -32,6 +32,8 @@ pub(crate) enum WorkerEvent {
     UnitWaits { unit: u32, why: Option<String> },
     /// A unit's process was suspended by a signal and is unresponsive, or it has resumed.
     UnitStopped { unit: u32, why: Option<String> },
+    /// A deployed unit's process was built for another protocol. The unit ends, because its executable cannot change.
+    OtherProtocol { unit: u32, why: String },
     /// A unit starts no more processes.
     UnitEnded { unit: u32 },
 }

@@ -3,8 +3,9 @@
 use super::{AdmissionError, HelloAnswer, Kit, ProcessGreeting, ProcessHello, WorkerEvent, launch};
 use odeon_protocol::{
     PROTOCOL_VERSION, WorkerId,
-    control::{FromAgent, Hello, ToAgent, decode, encode},
+    control::{FromAgent, ToAgent, decode, encode},
     frame::{Class, Extension, Frame, Header, Kind, flags},
+    level::decode_known,
     limits::HELLO_WAIT,
     program::ProgramInfo,
 };
@@ -31,15 +32,35 @@ pub(crate) enum HandshakeError {
     Malformed(Box<dyn std::error::Error + Send + Sync>),
     #[error("its first message is not a handshake")]
     NotAHello,
-    #[error("it uses protocol version {} (Odeon {}), but this agent uses version {PROTOCOL_VERSION} (Odeon {}). \
-         Rebuild it with the agent's version of Odeon", .0.protocol, .0.version, env!("CARGO_PKG_VERSION"))]
-    OtherProtocol(Box<Hello>),
+    #[error(transparent)]
+    OtherProtocol(OtherProtocol),
     #[error(transparent)]
     Refused(#[from] AdmissionError),
     #[error("socket error: {0}")]
     Write(io::Error),
     #[error("it is not reading from its socket")]
     NotReading,
+}
+
+/// The versions of a process that this agent cannot communicate with.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "it was built with Odeon {version} (protocol version {protocol}), but this agent runs Odeon {} (protocol version \
+     {PROTOCOL_VERSION}). Rebuild it with the agent's version of Odeon, or install that version",
+    env!("CARGO_PKG_VERSION")
+)]
+pub(crate) struct OtherProtocol {
+    protocol: u8,
+    version: String,
+}
+
+impl OtherProtocol {
+    /// Reads only the beginning of a `Hello`, which is the same in every protocol version.
+    fn of_hello(body: &[u8]) -> Option<Self> {
+        const HELLO_TAG: u8 = 0;
+        let (tag, protocol, version): (u8, u8, String) = decode_known(body).ok()?;
+        (tag == HELLO_TAG && protocol != PROTOCOL_VERSION).then_some(Self { protocol, version })
+    }
 }
 
 /// Reads a process's `Hello`, asks the controller to admit it, replies, and hands the link to the router. Runs on the router's thread,
@@ -119,8 +140,11 @@ async fn hello(socket: &mut Socket) -> Result<(ProcessHello, Option<OwnedFd>), H
         _ => HandshakeError::Read(error),
     })?;
     let frame = Frame::read(bytes.freeze()).map_err(|error| HandshakeError::Malformed(error.into()))?;
+    if let Some(other) = OtherProtocol::of_hello(&frame.body()) {
+        return Err(HandshakeError::OtherProtocol(other));
+    }
     match decode::<ToAgent>(&frame.body()) {
-        Ok(ToAgent::Hello(hello)) if hello.protocol == PROTOCOL_VERSION => {
+        Ok(ToAgent::Hello(hello)) => {
             let memory = descriptors.pop().filter(|_| frame.header.has(flags::SHARES_MEMORY));
             let [keeps_states, may_decline, reports_activity, has_workflows] =
                 [flags::KEEPS_STATES, flags::DEACTIVATES, flags::REPORTS_ACTIVITY, flags::WORKFLOWS]
@@ -128,7 +152,6 @@ async fn hello(socket: &mut Socket) -> Result<(ProcessHello, Option<OwnedFd>), H
             let program = ProgramInfo::of_frame(&frame).map_err(|error| HandshakeError::Malformed(error.into()))?;
             Ok((ProcessHello { hello, program, keeps_states, may_decline, reports_activity, has_workflows }, memory))
         }
-        Ok(ToAgent::Hello(hello)) => Err(HandshakeError::OtherProtocol(Box::new(hello))),
         Ok(_) => Err(HandshakeError::NotAHello),
         Err(error) => Err(HandshakeError::Malformed(error.into())),
     }
@@ -157,4 +180,24 @@ fn control_frame(message: &FromAgent) -> Frame {
         &[Extension::Program(&[])],
         &encode(message),
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_hello_of_another_protocol_is_recognized_whatever_follows_its_versions() {
+        let hello = |protocol| [&[0, protocol, 5][..], b"0.1.3", &[0xff; 9]].concat();
+        let expected = OtherProtocol { protocol: 1, version: "0.1.3".to_owned() };
+        assert_eq!(OtherProtocol::of_hello(&hello(1)), Some(expected));
+        assert_eq!(OtherProtocol::of_hello(&hello(PROTOCOL_VERSION)), None);
+    }
+
+    #[test]
+    fn a_refusal_has_the_form_that_every_release_reads() {
+        let refusal = control_frame(&FromAgent::Refused { text: "no".to_owned() });
+        assert_eq!(refusal.bytes()[4], 1, "the frame version");
+        assert_eq!(refusal.body_slice(), b"\x01\x02no");
+    }
 }

@@ -224,6 +224,12 @@ impl UnitTask {
             admitted: admitted.is_ok(),
             end,
         });
+        if let Err(StartupError::Handshake(HandshakeError::OtherProtocol(other))) = &admitted
+            && self.launch.version.is_some()
+        {
+            self.kit.events.push(WorkerEvent::OtherProtocol { unit: self.unit, why: other.to_string() });
+            self.after = Some(UnitOrder::Stop);
+        }
         let last = tail.last(3).join(" | ");
         let advice = causes::of_end(&self.launch, &cause, admitted.is_ok(), oom_kills() > earlier_kills);
         let ended = match admitted {

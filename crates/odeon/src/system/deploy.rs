@@ -318,7 +318,9 @@ impl Rollout {
                 }
                 false => "",
             };
-            let outcome = if now.version.is_some() {
+            let outcome = if now.hosts.iter().any(|host| host.state == DeploymentHost::NEEDS_REBUILDING) {
+                format!("Currently, {runs} still needs rebuilding")
+            } else if now.version.is_some() {
                 format!("Currently, {runs} is running")
             } else {
                 "Nothing was deployed".to_owned()

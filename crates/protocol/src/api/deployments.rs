@@ -48,7 +48,7 @@ pub struct DeploymentHost {
     pub host: String,
     /// The version that starts its new actors.
     pub version: Option<u64>,
-    /// `fetching`, `starting`, `checking`, `checked`, `moving`, `trial`, `stopping`, `running`, `waiting` or `failed`.
+    /// `fetching`, `starting`, `checking`, `checked`, `moving`, `trial`, `stopping`, `running`, `waiting`, `failed` or `needs rebuilding`.
     pub state: String,
     /// The same for people.
     pub detail: String,
@@ -65,6 +65,8 @@ pub struct DeploymentHost {
 impl DeploymentHost {
     /// The state of a host whose previous version keeps running, because one of its actors cannot be saved.
     pub const BLOCKED: &str = "blocked";
+    /// The state of a host whose version was built for another protocol, and therefore does not run.
+    pub const NEEDS_REBUILDING: &str = "needs rebuilding";
 
     /// Returns the version that a host's [`detail`](Self::detail) reports as running. The progress of a rollout has only that text.
     #[must_use]

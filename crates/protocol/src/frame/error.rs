@@ -1,6 +1,7 @@
 //! Errors that occur when a frame is parsed.
 
-use crate::{PROTOCOL_VERSION, limits::FRAME_BYTES_MAX};
+use super::FRAME_VERSION;
+use crate::limits::FRAME_BYTES_MAX;
 
 /// The reason why bytes are not a frame. The peer is at fault, so only its socket or stream is closed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -26,10 +27,9 @@ pub enum FrameError {
         /// Its size.
         bytes: usize,
     },
-    /// The peer uses another protocol version, or is not Odeon.
+    /// The peer is not Odeon.
     #[error(
-        "the peer uses protocol version {has}, but this process uses version {PROTOCOL_VERSION}. Run the same Odeon \
-         version on both sides"
+        "the peer's frame has protocol version {has} instead of {FRAME_VERSION}. Check that the peer is an Odeon process"
     )]
     Version {
         /// The peer's version.

@@ -2,8 +2,8 @@
 
 use super::FrameError;
 use crate::{
-    PROTOCOL_VERSION,
     address::Direct,
+    frame::FRAME_VERSION,
     id::{Boot, NodeId, Serial},
     limits::{EXTENSION_BYTES_MAX, FRAME_BYTES_MAX},
 };
@@ -229,7 +229,7 @@ impl Header {
         out.reserve(length + LENGTH_BYTES);
         // Write whole words, because a copy that reads across several smaller recent stores has to wait for all of them.
         let halves = |low: u32, high: u32| u64::from(low) | u64::from(high) << 32;
-        let small = u32::from_le_bytes([PROTOCOL_VERSION, self.kind as u8, self.class as u8, self.codec as u8]);
+        let small = u32::from_le_bytes([FRAME_VERSION, self.kind as u8, self.class as u8, self.codec as u8]);
         let words = [
             halves(length as u32, small),
             halves(u32::from(self.flags) | (extension_bytes as u32) << 16, self.remaining_ms),
@@ -271,7 +271,7 @@ impl Header {
             return Err(FrameError::Length { says: length, is: frame.len() });
         }
         let [version, kind, class, codec] = bytes_at(head, 4);
-        if version != PROTOCOL_VERSION {
+        if version != FRAME_VERSION {
             return Err(FrameError::Version { has: version });
         }
         let kind = Kind::from_wire(kind).ok_or(FrameError::Unknown { field: "kind", value: kind })?;

@@ -5,7 +5,7 @@
 //! | offset | size | field |
 //! |---|---|---|
 //! | 0 | 4 | bytes that follow this field |
-//! | 4 | 1 | protocol version |
+//! | 4 | 1 | [`FRAME_VERSION`] |
 //! | 5 | 1 | kind |
 //! | 6 | 1 | class |
 //! | 7 | 1 | codec of the body |
@@ -46,6 +46,10 @@ pub use splitter::{SLACK_BYTES, Splitter};
 
 use crate::{address::Direct, limits::EXTENSION_BYTES_MAX, reason::Reason};
 use bytes::{BufMut, Bytes, BytesMut};
+
+/// The version of the header's layout. It is independent of [`PROTOCOL_VERSION`](crate::PROTOCOL_VERSION), so that any two releases can
+/// read enough of each other's handshake to explain a refusal.
+pub const FRAME_VERSION: u8 = 1;
 
 /// A whole frame. Its header is parsed, and its extensions and body are still the received bytes.
 #[derive(Clone, Debug)]

@@ -1,7 +1,7 @@
 //! Splits a byte stream into complete frames.
 
 use super::{FrameError, HEADER_BYTES, header::LENGTH_BYTES};
-use crate::{PROTOCOL_VERSION, limits::FRAME_BYTES_MAX};
+use crate::{frame::FRAME_VERSION, limits::FRAME_BYTES_MAX};
 use bytes::BytesMut;
 
 /// Memory for a whole frame is reserved only after this many of its bytes have arrived.
@@ -43,7 +43,7 @@ impl Splitter {
     pub fn next_frame(&mut self) -> Result<Option<BytesMut>, FrameError> {
         let Some(head) = self.buffer.get(..LENGTH_BYTES + 1) else { return Ok(None) };
         let length = u32::from_le_bytes([head[0], head[1], head[2], head[3]]) as usize + LENGTH_BYTES;
-        if head[4] != PROTOCOL_VERSION {
+        if head[4] != FRAME_VERSION {
             return Err(FrameError::Version { has: head[4] });
         }
         if length < HEADER_BYTES {

@@ -1,6 +1,5 @@
 use super::*;
 use crate::{
-    PROTOCOL_VERSION,
     address::Direct,
     id::{Boot, NodeId, Serial},
 };
@@ -87,7 +86,7 @@ fn impossible_lengths_are_refused_before_memory_is_reserved() {
     for length in [0u32, 50, u32::MAX - 8] {
         let mut splitter = Splitter::default();
         splitter.buffer().put_u32_le(length);
-        splitter.buffer().put_u8(PROTOCOL_VERSION);
+        splitter.buffer().put_u8(FRAME_VERSION);
         assert!(splitter.next_frame().is_err(), "{length}");
     }
 }

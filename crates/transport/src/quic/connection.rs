@@ -92,12 +92,16 @@ pub enum CloseCode {
     Expired = 410,
     /// The peer uses a different recovery of the name directory.
     OtherRecovery = 412,
-    /// The peer uses a different protocol version.
+    /// An agent of release 0.1 has refused this agent's protocol version.
     Version = 426,
+    /// The agent has not migrated its data directory yet, because it waits for the upgrade of other hosts.
+    AwaitsUpgrade = 503,
+    /// The agents use different protocol versions. Every release shows the text of this code, which names both.
+    OtherProtocol = 505,
 }
 
 impl CloseCode {
-    const ALL: [Self; 9] = [
+    const ALL: [Self; 11] = [
         Self::Done,
         Self::Garbage,
         Self::NoCertificate,
@@ -107,6 +111,8 @@ impl CloseCode {
         Self::Expired,
         Self::OtherRecovery,
         Self::Version,
+        Self::AwaitsUpgrade,
+        Self::OtherProtocol,
     ];
 
     fn of(number: VarInt) -> Option<Self> {

@@ -57,6 +57,11 @@ pub trait Acceptor: Send + Sync + 'static {
     /// Returns the handler of join requests, or `None` if this agent accepts none.
     fn join(&self) -> Option<Arc<dyn Admit>>;
 
+    /// Returns whether this agent refuses all peers with [`CloseCode::AwaitsUpgrade`].
+    fn awaits_upgrade(&self) -> bool {
+        false
+    }
+
     /// Returns the handler of remote clients, or `None` if this agent accepts none.
     fn clients(&self) -> Option<Arc<dyn AdmitClient>> {
         None
@@ -357,7 +362,8 @@ async fn connect(
         }
     };
     if greeting.protocol != PROTOCOL_VERSION {
-        connection.close(CloseCode::Version.into(), b"protocol version mismatch");
+        connection
+            .close(CloseCode::OtherProtocol.into(), other_protocol(&greeting.version, greeting.protocol).as_bytes());
         return Err(DialError::OtherVersion { address });
     }
     let (has, wants) = (&greeting.recovery, own.recovery.number);
@@ -371,6 +377,15 @@ async fn connect(
     let certificate = certificate(&connection).map_err(|why| DialError::Unreachable { address, why })?;
     let connection = Connection::new(connection, peer(certificate, &greeting, address), kind, true);
     Ok(if is_quiet { connection.into_quiet(shared.settings.idle) } else { connection })
+}
+
+/// Describes a peer of another protocol version, in words that are true on both sides.
+fn other_protocol(version: &str, protocol: u8) -> String {
+    format!(
+        "Odeon {version} (protocol version {protocol}) and Odeon {} (protocol version {PROTOCOL_VERSION}) cannot run in one \
+         cluster. Stop all agents, and start them with the same release",
+        env!("CARGO_PKG_VERSION")
+    )
 }
 
 fn unproven(recovery: u64) -> String {
@@ -410,7 +425,9 @@ fn dial_error(address: SocketAddr, error: quinn::ConnectionError) -> DialError {
         return DialError::OtherVersion { address };
     }
     match ConnectionClosed::from(error) {
-        ConnectionClosed { code: Some(CloseCode::Version), by_peer: true, .. } => DialError::OtherVersion { address },
+        ConnectionClosed { code: Some(CloseCode::Version), by_peer: true, .. } => {
+            DialError::Refused { address, code: Some(CloseCode::Version), why: other_protocol("0.1", 1) }
+        }
         ConnectionClosed { code, by_peer: true, text } => DialError::Refused { address, code, why: text },
         ConnectionClosed { text, .. } => DialError::Unreachable { address, why: text },
     }
@@ -542,8 +559,10 @@ async fn answer_greeting(
     }
     let (greeting, send) = greeting::await_greeting(connection).await.map_err(garbage)?;
     if greeting.protocol != PROTOCOL_VERSION {
-        let has = greeting.protocol;
-        return Err((CloseCode::Version, format!("protocol version {has} is incompatible with {PROTOCOL_VERSION}")));
+        return Err((CloseCode::OtherProtocol, other_protocol(&greeting.version, greeting.protocol)));
+    }
+    if acceptor.awaits_upgrade() {
+        return Err((CloseCode::AwaitsUpgrade, "it waits for a majority of the voters to be upgraded".to_owned()));
     }
     let peer = peer(certificate, &greeting, connection.remote_address());
     // An evicted peer must not make this agent adopt its recovery.

@@ -13,6 +13,7 @@
 //! - **HR-4.** A version that is being reverted cannot delay that for more than a few seconds.
 //! - **HR-5.** A version keeps running while one of its actors cannot be saved, unless its own rollout has failed or was aborted.
 //! - **HR-6.** A troupe member serves until its successor has started. A replaced version then has a grace period for its open requests.
+//! - **HR-7.** A version that was built for another protocol is not started again. Its rollout fails, and otherwise the host runs nothing.
 
 mod retirement;
 mod status;
@@ -70,6 +71,8 @@ pub enum RolloutEvent {
     Replaces(u32),
     /// The unit's process has changed.
     Process(u32, ProcessState),
+    /// The unit's process was built for another protocol, as this text explains. The unit ends.
+    OtherProtocol(u32, String),
     /// The unit is gone.
     Ended(u32),
     /// The result of [`RolloutAction::Check`] in this attempt.
@@ -166,6 +169,10 @@ pub struct HostRollout {
     units: BTreeMap<u32, Unit>,
     retiring: BTreeMap<u32, Retirement>,
     starting: BTreeMap<Serial, StartingActor>,
+    /// The versions of the duty that were built for another protocol, with the explanation.
+    outdated: Vec<(Arc<WorkerVersion>, String)>,
+    /// The one of them that this host would otherwise offer.
+    withheld: Option<Arc<WorkerVersion>>,
     /// The failures of the current version on this host.
     baseline: FailureLog,
     /// The failures of the rollout's version, those of them that have not been judged, and what the other hosts have answered.
@@ -189,6 +196,9 @@ impl HostRollout {
                 self.retiring.insert(id, Retirement::new(now, true, Cause::Replaced, &self.duty));
             }
             RolloutEvent::Process(id, process) => self.process_changed(id, process),
+            RolloutEvent::OtherProtocol(id, why) => {
+                self.outdated.extend(self.units.remove(&id).map(|unit| (unit.version, why)));
+            }
             RolloutEvent::Ended(id) => drop((self.units.remove(&id), self.retiring.remove(&id))),
             RolloutEvent::Checked(id, attempt, result) => {
                 if let Some(unit) = self
@@ -235,10 +245,12 @@ impl HostRollout {
             (self.failures, self.suspects, self.others) = Default::default();
         }
         self.duty = duty;
+        self.withhold_outdated();
         let mut actions = Vec::new();
         self.assign_roles(now, &mut actions);
         let mut missing: Vec<_> = self.duty.offered.iter().chain(&self.duty.staged).collect();
         missing.dedup();
+        missing.retain(|version| self.why_outdated(version).is_none());
         missing.retain(|version| self.unit_of(version).is_none() && build(version.build) == BuildState::Ready);
         actions.extend(missing.into_iter().cloned().map(RolloutAction::Launch));
         self.time_out_starts(now);
@@ -255,6 +267,9 @@ impl HostRollout {
     #[must_use]
     pub fn step(&self, me: NodeId, build: impl Fn(BuildId) -> BuildState) -> Option<DeployStep> {
         let rollout = self.duty.rollout.as_ref()?;
+        if let Some(why) = self.why_outdated(&rollout.version) {
+            return Some(DeployStep::Failed(format!("version {} needs rebuilding: {why}", rollout.version.number)));
+        }
         let Some((_, unit)) = self.unit_of(&rollout.version) else {
             let BuildState::Unusable(why) = build(rollout.version.build) else { return None };
             return Some(DeployStep::Failed(why));
@@ -295,6 +310,25 @@ impl HostRollout {
     #[must_use]
     pub fn known_failures(&self) -> Vec<FailureMark> {
         self.baseline.marks().collect()
+    }
+
+    /// Returns the number of the version that this host cannot offer because of its protocol, and the explanation.
+    #[must_use]
+    pub fn needs_rebuilding(&self) -> Option<(u64, &str)> {
+        let version = self.withheld.as_ref()?;
+        Some((version.number, self.why_outdated(version)?))
+    }
+
+    fn why_outdated(&self, version: &Arc<WorkerVersion>) -> Option<&str> {
+        self.outdated.iter().find(|(outdated, _)| outdated == version).map(|(_, why)| &**why)
+    }
+
+    /// Removes an outdated version from the duty, so that the host behaves as before a first rollout (HR-7).
+    fn withhold_outdated(&mut self) {
+        let DeployDuty { current, offered, staged, .. } = &mut self.duty;
+        self.outdated
+            .retain(|(version, _)| current.iter().chain(&*offered).chain(&*staged).any(|named| named == version));
+        self.withheld = offered.take_if(|offered| self.outdated.iter().any(|(version, _)| version == offered));
     }
 
     fn unit_of(&self, version: &Arc<WorkerVersion>) -> Option<(u32, &Unit)> {

@@ -1,12 +1,12 @@
 //! Describes a host's phase for `odeon deployments`.
 
 use super::{BuildState, HostRollout, Phase, ProcessState, Retirement, Unit};
-use odeon_protocol::deployment::BuildId;
+use odeon_protocol::{api::DeploymentHost, deployment::BuildId};
 
 /// What one host does about one deployment.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct HostStatus {
-    /// One word, for scripts.
+    /// A fixed term, for scripts.
     pub state: &'static str,
     /// A line for people, which follows the host's name.
     pub detail: String,
@@ -52,9 +52,16 @@ impl HostRollout {
 
     fn state(&self, build: impl Fn(BuildId) -> BuildState) -> Option<(&'static str, String)> {
         let Some(version) = self.duty.staged.as_ref().or(self.duty.offered.as_ref()) else {
-            return (!self.has_switched()).then(|| ("stopping", "stopping the worker".to_owned()));
+            if !self.has_switched() {
+                return Some(("stopping", "stopping the worker".to_owned()));
+            }
+            let (number, why) = self.needs_rebuilding()?;
+            return Some((DeploymentHost::NEEDS_REBUILDING, format!("version {number} needs rebuilding: {why}")));
         };
         let it = format!("version {}", version.number);
+        if self.why_outdated(version).is_some() {
+            return Some(("failed", format!("rejected {it}")));
+        }
         let Some((_, unit)) = self.unit_of(version) else {
             return Some(match build(version.build) {
                 BuildState::Unusable(why) => ("failed", why),

@@ -236,3 +236,29 @@ fn the_grace_period_begins_when_the_members_have_been_replaced() {
     host.census = Census { has_open_requests: true, ..Census::default() };
     assert_eq!((host.run(29), host.run(2)), (vec![], vec![Stop(1)]));
 }
+
+#[test]
+fn a_version_of_another_protocol_is_not_restarted_and_a_failed_replacement_returns_to_that_state() {
+    let mut host = Host::running_version_1();
+    host.event(RolloutEvent::OtherProtocol(1, "it is old".to_owned()));
+    assert_eq!((host.run(60), host.state()), (vec![], "needs rebuilding"));
+    assert_eq!(host.rollout.duty().offered, None, "the host does not wait for it");
+    host.switch(RolloutTerms::default());
+    assert_eq!(host.run(1), [Offer(2)]);
+    assert_eq!(host.rollout.needs_rebuilding(), None);
+    host.revert();
+    assert_eq!((host.run(60), host.state()), (vec![Retire(2), Stop(2)], "needs rebuilding"));
+}
+
+#[test]
+fn the_rollout_of_a_version_of_another_protocol_fails_even_with_force() {
+    let mut host = Host::running_version_1();
+    host.switch(RolloutTerms { force: true, is_rollback: true, ..RolloutTerms::default() });
+    (host.duty.offered, host.duty.staged) = (Some(version(1)), Some(version(2)));
+    host.event(RolloutEvent::OtherProtocol(2, "it is old".to_owned()));
+    assert_eq!(host.run(1), []);
+    host.assert_failed("version 2 needs rebuilding: it is old");
+    host.duty.staged = None;
+    host.revert();
+    assert_eq!((host.run(1), host.state()), (vec![], "running"));
+}

@@ -225,6 +225,7 @@ impl Controller {
             state: deployment.review.clone(),
             name: name.to_owned(),
             duty,
+            outdated: deployment.rollout.needs_rebuilding().map(|(number, _)| number),
             new,
             old,
             notes,

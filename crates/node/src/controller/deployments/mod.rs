@@ -94,6 +94,7 @@ impl Controller {
                 self.propose(step, Box::new(move |controller, _| controller.deployments.step_finished(&name)));
             }
         }
+        self.reporter.outdated_deployments = self.deployments.outdated();
         self.report_registered();
     }
 }

@@ -12,9 +12,9 @@ use crate::{
     observe::metrics::Metrics,
     stops,
 };
-use odeon_cluster::{Directory, evacuation::BLOCKED_AFTER, rollout::HostRollout};
+use odeon_cluster::{Directory, evacuation::BLOCKED_AFTER, problems::host::outdated_deployment, rollout::HostRollout};
 use odeon_convention::ConventionHandle;
-use odeon_protocol::api::DeploymentHost;
+use odeon_protocol::api::{DeploymentHost, Problem};
 use serde_json::{Value, json};
 
 impl Deployments {
@@ -49,6 +49,14 @@ impl Deployments {
             report[name] = json!(host_entry(&self.host_name, status, convention.directory(is_rolling_out)));
         }
         report
+    }
+
+    /// Returns a problem for each deployment that needs rebuilding.
+    pub(super) fn outdated(&self) -> Vec<Problem> {
+        let problem = |(name, deployment): (&String, &Deployment)| {
+            deployment.rollout.needs_rebuilding().map(|(_, why)| outdated_deployment(name, why))
+        };
+        self.by_name.iter().filter_map(problem).collect()
     }
 
     /// Explains why a retired version keeps running, if the cause is an actor that cannot be saved.

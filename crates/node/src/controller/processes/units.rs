@@ -30,6 +30,10 @@ impl Controller {
         }
     }
 
+    pub(in crate::controller) fn on_other_protocol(&mut self, unit: u32, why: String) {
+        self.deployments.broadcast(&[RolloutEvent::OtherProtocol(unit, why)]);
+    }
+
     pub(in crate::controller) fn on_unit_ended(&mut self, unit: u32) {
         if let Some(first) = self.processes.remove_unit(unit) {
             self.listeners.release(first);

@@ -15,7 +15,7 @@ use odeon_cluster::{Liveness, capability::Map};
 use odeon_convention::{ClusterStamp, ConventionHandle};
 use odeon_protocol::{
     Time,
-    api::{DatabaseStatus, Health, HostRow, StateStore, Status, StoreStatus},
+    api::{DatabaseStatus, Health, HostRow, Problem, StateStore, Status, StoreStatus},
 };
 use odeon_store::StateKeeper;
 use problems::ProblemAges;
@@ -36,6 +36,8 @@ pub(super) struct Reporter {
     schemas: SchemaFile,
     metrics: Arc<Metrics>,
     event_log: EventLog,
+    /// The deployments that needed rebuilding at the last reconciliation.
+    pub(super) outdated_deployments: Vec<Problem>,
     ages: ProblemAges,
     store_checked: Time,
     /// The cluster as it was at the last tick, once the agent has joined it.
@@ -76,6 +78,7 @@ impl Reporter {
             schemas: parts.schemas.clone(),
             metrics: parts.metrics.clone(),
             event_log: parts.event_log.clone(),
+            outdated_deployments: Vec::new(),
             ages: ProblemAges::default(),
             store_checked: odeon_sys::clock::now(),
             view: None,

@@ -81,7 +81,7 @@ function progress(deployment, host) {
   // A host that still runs the old version has not begun.
   const isWaiting = host.state === 'running' && host.version !== targetVersion(deployment);
   const reached = isWaiting ? 0 : STEPS.indexOf(host.state) + 1;
-  const tone = host.state === 'failed' ? 'bad' : done ? 'good' : 'busy';
+  const tone = ['failed', 'needs rebuilding'].includes(host.state) ? 'bad' : done ? 'good' : 'busy';
   return h('span', { class: `steps ${tone}`, role: 'img', 'aria-label': `Step ${reached} of ${STEPS.length}` },
     STEPS.map((step, index) => h('i', { class: index < reached && 'reached', title: step })));
 }

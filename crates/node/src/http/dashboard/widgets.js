@@ -10,7 +10,7 @@ const TONES = {
   warn: ['suspect', 'draining', 'waiting', 'stopping', 'restarting', 'saving', 'unplaced', 'warn', 'aborted', 'stopped', 'rolled back',
     'worker_exited', 'handler_stuck', 'no_rollback', 'schema_changed'],
   bad: ['down', 'failed', 'paused', 'error', 'host_down', 'quorum_lost', 'rollout_failed', 'actor_panicked', 'incompatible', 'data_loss',
-    'build_refused', 'changes_lost', 'blocked'],
+    'build_refused', 'changes_lost', 'blocked', 'needs rebuilding'],
 };
 
 export const toneOf = (state) => Object.keys(TONES).find((tone) => TONES[tone].includes(state)) ?? 'plain';

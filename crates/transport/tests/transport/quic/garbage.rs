@@ -5,6 +5,7 @@ use super::{
     lanes::{Pair, frame},
 };
 use odeon_protocol::{
+    PROTOCOL_VERSION,
     directory::Role,
     limits::{CONTROL_BYTES_MAX, FRAME_BYTES_MAX, JOIN_REQUEST_BYTES_MAX, LARGE_LANE},
 };
@@ -76,7 +77,7 @@ impl Rogue {
         let config = quinn::ClientConfig::new(Arc::new(tls));
         let connection = soon(endpoint.connect_with(config, agent.address, "any.internal").unwrap()).await.unwrap();
         let (mut send, _receive) = connection.open_bi().await.unwrap();
-        let greeting = [1u8, 5, b'0', b'.', b'1', b'.', b'0', 1];
+        let greeting = [PROTOCOL_VERSION, 5, b'0', b'.', b'1', b'.', b'0', 1];
         let mut bytes = vec![0, greeting.len() as u8, 0, 0, 0];
         bytes.extend(greeting);
         send.write_all(&bytes).await.unwrap();
