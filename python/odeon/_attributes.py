@@ -1,31 +1,32 @@
-"""Finds the attributes of an object that a save leaves out."""
+"""Refuses to save an object that has an attribute which the save would leave out."""
 
 import dataclasses
 import inspect
 from collections import deque
-from collections.abc import Collection, Sequence
+from collections.abc import Collection
 from enum import Enum
 from functools import cached_property
 from typing import Any
 
-from ._description import SIMPLE, Loaded, Loss
+from ._description import SIMPLE, Loaded
 from ._library_types import is_array
 
 _PRIVATE_NAMES_MAX = 256
 """An actor class remembers this many private attributes, so that most saves need only one comparison of sets."""
 
+_INITIAL_DATA = "_odeon_initial_data"
 _CONTAINERS = (list, dict, set, deque, bytearray)
 _NOT_A_FIELD = (
-    "it is not a field of {}, so it is not saved. Declare its type in a class that has `@dataclass`. "
+    "`{}` is not a field of {}, so it would not be saved. Declare its type in a class that has `@dataclass`. "
     "A base class or a subclass needs its own decorator"
 )
 _NOT_DECLARED = (
-    "it is not declared, so it is not saved. Declare its type in the class body, "
+    "the attribute `{}` is not declared, so it would not be saved. Declare its type in the class body, "
     "or begin its name with an underscore if it is not part of the durable state"
 )
 _NOTHING_SAVED = (
-    "its name begins with an underscore, so it is not saved, and this durable actor saves no other attribute. "
-    "Remove the underscore, and declare its type in the class body"
+    "`{}` has changed, but would not be saved because of its underscore, and this durable actor saves no other "
+    "attribute. Remove the underscore. If it is only a cache, declare the attributes that are to be saved"
 )
 
 
@@ -59,12 +60,12 @@ def of_dataclass(cls: Any, annotated: Collection[str]) -> Loaded:
     elsewhere = sorted(
         (_slots(cls) | {name for name in annotated if isinstance(members.get(name), _CONTAINERS)}) - known
     )
-    text = _NOT_A_FIELD.format(cls.__name__)
 
-    def check(value: object) -> Sequence[Loss]:
-        return [(f".{name}", text) for name in _others(value, known, elsewhere)]
+    def check(value: object) -> None:
+        if others := _others(value, known, elsewhere):
+            raise TypeError(_NOT_A_FIELD.format(others[0], cls.__name__))
 
-    def refuse(_: object) -> Sequence[Loss]:
+    def refuse(_: object) -> None:
         raise TypeError(f"{cls.__name__} derives from a built-in class, so it cannot be loaded. Remove that base class")
 
     try:
@@ -73,10 +74,15 @@ def of_dataclass(cls: Any, annotated: Collection[str]) -> Loaded:
     except TypeError:
         return Loaded(cls, check=refuse)
     is_mutable = cls.__eq__ is object.__eq__ or (bool(fields) and not cls.__dataclass_params__.frozen)
+    has_setters = any(
+        inspect.isdatadescriptor(members.get(name)) for name in {one.name for one in fields} - _slots(cls)
+    )
+    # A key that has changed may have become equal to another one.
+    has_custom_code = has_setters or (is_mutable and cls.__hash__ not in (None, object.__hash__))
     if not elsewhere and not cls.__dictoffset__:
-        return Loaded(cls, is_mutable)
+        return Loaded(cls, is_mutable, has_custom_code=has_custom_code)
     is_counted = not elsewhere and not _slots(cls) and _sets_every_field(cls)
-    return Loaded(cls, is_mutable, check, len(fields) if is_counted else None)
+    return Loaded(cls, is_mutable, check, len(fields) if is_counted else None, has_custom_code)
 
 
 def _sets_every_field(cls: Any) -> bool:
@@ -90,38 +96,51 @@ def _sets_every_field(cls: Any) -> bool:
 def of_named_tuple(cls: Any) -> Loaded:
     """Only a subclass of a `NamedTuple` can have further attributes or its own constructor."""
 
-    def check(value: Any) -> Sequence[Loss]:
-        losses = [
-            (f".{name}", "it is not saved. Make it a field of the `NamedTuple`") for name in _others(value, known, ())
-        ]
+    def check(value: Any) -> None:
+        if others := _others(value, known, ()):
+            raise TypeError(f"`{others[0]}` would not be saved. Make it a field of the `NamedTuple`")
         if tuple(cls(**value._asdict())) != tuple(value):
-            losses.append(
-                ("", f"`{cls.__name__}.__new__` changes it again when it is loaded. Use a class method instead")
-            )
-        return losses
+            raise ValueError(f"`{cls.__name__}.__new__` would change it again when it is loaded. Use a class method")
 
     known = _caches(cls)
     return Loaded(cls, check=None if "_fields" in vars(cls) else check)
 
 
-def of_actor(cls: type, saved: Collection[str]) -> Loaded:
-    known = {*saved, "ctx", *_caches(cls)}
-    slots = sorted(_slots(cls) - known)
+class ActorAttributes:
+    """The attributes that the actors of one class have besides the saved ones."""
 
-    def check(actor: object) -> Sequence[Loss]:
-        if not slots and known.issuperset(vars(actor)):
-            return ()
-        losses = []
-        for name in _others(actor, known, slots):
-            if not name.startswith("_"):
-                losses.append((f".{name}", _NOT_DECLARED))
-            elif not saved and _is_data(getattr(actor, name)):
-                losses.append((f".{name}", _NOTHING_SAVED))
-            elif saved and len(known) < len(saved) + _PRIVATE_NAMES_MAX:
-                known.add(name)
-        return losses
+    def __init__(self, cls: type, saved: Collection[str]) -> None:
+        self._known = {*saved, "ctx", *_caches(cls)}
+        self._known_max = len(self._known) + _PRIVATE_NAMES_MAX
+        self._slots = sorted(_slots(cls) - self._known)
+        self._saves_nothing = not saved
 
-    return Loaded(cls, check=check)
+    def check(self, actor: object) -> None:
+        if not self._slots and self._known.issuperset(vars(actor)):
+            return
+        if undeclared := self._undeclared(actor):
+            raise TypeError(_NOT_DECLARED.format(undeclared[0]))
+        if self._saves_nothing:
+            current = self._private_data(actor)
+            initial = vars(actor).get(_INITIAL_DATA, current)
+            if changed := [name for name, text in current.items() if initial.get(name) != text]:
+                raise TypeError(_NOTHING_SAVED.format(changed[0]))
+        elif len(self._known) < self._known_max:
+            self._known.update(vars(actor))
+
+    def reset(self, actor: object) -> None:
+        """Makes an actor acceptable whose state has just been created, loaded or undone."""
+        for name in self._undeclared(actor):
+            delattr(actor, name)
+        if self._saves_nothing:
+            vars(actor)[_INITIAL_DATA] = self._private_data(actor)
+
+    def _undeclared(self, actor: object) -> list[str]:
+        return [name for name in _others(actor, self._known, self._slots) if not name.startswith("_")]
+
+    def _private_data(self, actor: object) -> dict[str, str]:
+        values = {name: getattr(actor, name) for name in _others(actor, self._known, self._slots)}
+        return {name: repr(value) for name, value in values.items() if name != _INITIAL_DATA and _is_data(value)}
 
 
 def _is_data(value: object) -> bool:

@@ -9,11 +9,12 @@ from typing import TYPE_CHECKING, Any
 from . import _hints, _models, _native, _validation
 from ._actor import Actor, options_of
 from ._annotations import hint_of
-from ._checks import checked
+from ._checks import checking_reads
 from ._description import Description
 from ._message import TYPES, Message, is_message
 from ._methods import Method, is_async, methods, parameters, yields
 from ._producer import streaming
+from ._read_rows import checking_rows
 from ._state import State, defaults
 from ._task_functions import tasks_of
 
@@ -52,7 +53,7 @@ class Definition:
         self._validate = _validation.validator(arguments, name) if _models.has_model(arguments) else None
         self.state = State(cls, self.options.state) if self.options.durable else None
         if self.state is not None:
-            self.handlers = [self._checked(handler, self.state) for handler in self.handlers]
+            self._add_checks(self.state)
         try:
             self.native = _native.ActorType(self)
         except ValueError as error:
@@ -86,12 +87,22 @@ class Definition:
         is_inline = not self.options.blocking and method not in self.async_methods
         return Handler(kind, method, TYPES.validators[message], hasattr(method, "_odeon_reads"), is_inline)
 
-    def _checked(self, handler: Handler, state: State) -> Handler:
-        awaits = handler.function in self.async_methods
-        function = checked(handler.function, state, awaits, self.options.transactional)
+    def _add_checks(self, state: State) -> None:
+        self.hooks = {name: self._checked(hook, state, reads=False) for name, hook in self.hooks.items()}
+        self.handlers = [
+            dataclasses.replace(handler, function=self._checked(handler.function, state, handler.reads))
+            for handler in self.handlers
+        ]
+
+    def _checked(self, method: Method, state: State, reads: bool) -> Method:
+        awaits = method in self.async_methods
+        if state.has_tables and (awaits or self.options.blocking):
+            method = checking_rows(method, awaits)
+        if reads:
+            method = checking_reads(method, state, awaits, self.options.blocking)
         if awaits:
-            self.async_methods.add(function)
-        return dataclasses.replace(handler, function=function)
+            self.async_methods.add(method)
+        return method
 
     def _describe_arguments(self) -> tuple[str, Description]:
         names = [f"{self.cls.__name__}.__init__({parameter.name})" for parameter in self._arguments]

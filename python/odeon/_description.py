@@ -3,19 +3,15 @@
 import json
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, replace
-from datetime import UTC, date, datetime, timedelta, timezone, tzinfo
+from datetime import UTC, date, datetime, timedelta, timezone
 from decimal import Decimal
 from typing import Any
 from uuid import UUID
 
-from . import _free_form
+from . import _forms, _free_form
 
 EPOCH = datetime(1970, 1, 1, tzinfo=UTC)
 _LATEST = datetime.max.replace(tzinfo=UTC) - EPOCH
-_NO_OFFSET = timedelta(0)
-
-Loss = tuple[str, str]
-"""The path of something that will not survive a restart, and the problem with its remedy."""
 
 
 @dataclass(frozen=True)
@@ -39,10 +35,12 @@ class Loaded:
     cls: type
     is_mutable: bool = False
     """Whether it matters that two references to one object become two objects."""
-    check: Callable[[Any], Sequence[Loss]] | None = None
-    """Returns further losses with relative paths. It raises an exception if the value could not be loaded."""
+    check: Callable[[Any], str | None] | None = None
+    """Returns the object's form if it needs one (see `_forms`). It raises an exception if a part would be lost."""
     attributes: int | None = None
     """An object with exactly this many attributes needs no `check`."""
+    has_custom_code: bool = False
+    """Whether loading runs code that could change the value. A save then loads a copy and compares it."""
 
 
 @dataclass(frozen=True)
@@ -122,20 +120,6 @@ def _time(parts: tuple[int, int]) -> datetime:
     return EPOCH + since if since <= _LATEST else datetime.max.replace(tzinfo=timezone(_LATEST - since))
 
 
-def _has_no_offset(zone: tzinfo) -> bool:
-    try:
-        return zone.utcoffset(None) == _NO_OFFSET
-    except (AttributeError, TypeError):
-        return False  # A user's zone may need the date.
-
-
-def _check_zone(time: object) -> Sequence[Loss]:
-    zone = getattr(time, "tzinfo", None)
-    if zone is UTC or zone is None or _has_no_offset(zone):
-        return ()
-    return [("", f"its time zone {zone} is not saved. Store `time.astimezone(UTC)`, or use `odeon.ZonedDateTime`")]
-
-
 def _decimal(text: str) -> Decimal:
     try:
         return Decimal(text)
@@ -162,7 +146,7 @@ SIMPLE: dict[type, Description] = {
     str: _TEXT,
     bytes: _BYTES,
     timedelta: replace(converted(_SECONDS, timedelta, _split, _join), kind="duration"),
-    datetime: replace(_TIME, kind="time", loaded=Loaded(datetime, check=_check_zone)),
+    datetime: replace(_TIME, kind="time", loaded=Loaded(datetime, check=_forms.form_of_time)),
     date: replace(converted(_TEXT, date, _date_text, date.fromisoformat), kind="date"),
     Decimal: replace(converted(_TEXT, Decimal, Decimal.__str__, _decimal), kind="decimal"),
     UUID: replace(converted(_BYTES, UUID, lambda uuid: uuid.bytes, lambda raw: UUID(bytes=raw)), kind="uuid"),

@@ -3,14 +3,14 @@
 import dataclasses
 import enum
 import typing
-from collections import Counter, abc, deque
+from collections import Counter, OrderedDict, abc, defaultdict, deque
 from collections.abc import Callable, Sequence
 from datetime import datetime
 from functools import partial
 from types import NoneType, UnionType
 from typing import Annotated, Any, Literal, TypeAlias, get_args, get_origin
 
-from . import _library_types, _models, _native, _records, _unions
+from . import _forms, _library_types, _models, _native, _records, _unions
 from ._annotations import annotations, substituted
 from ._description import GENERIC, JSON, SIMPLE, Description, Label, Loaded, converted
 
@@ -91,7 +91,9 @@ def describe(hint: Any, where: str, outer: tuple[Any, ...] = (), is_key: bool = 
         return found
     if isinstance(hint, typing.TypeVar):
         raise _unsupported(hint, where, "Give the class its type arguments where you use it, as in `Page[int]`")
-    if origin in (set, frozenset, deque, tuple, Counter):
+    if origin is defaultdict:
+        raise _unsupported(hint, where, "Its values need a built-in class, as in `defaultdict[str, list[int]]`")
+    if origin in (set, frozenset, deque, tuple, Counter, OrderedDict):
         raise _unsupported(hint, where, "Give the types of its items, as in `set[str]`, or use `odeon.Json`")
     raise _unsupported(hint, where, "Use a dataclass, a `list` or a `dict`, or `odeon.Json` for free-form data")
 
@@ -109,6 +111,9 @@ def _container(origin: Any, arguments: tuple[Any, ...], inner: Callable[..., Des
     if origin is Counter:
         counts = Description("map", [inner(arguments[0], is_key=True), inner(int)])
         return converted(counts, dict, dict, Counter, Loaded(Counter, is_mutable=True))
+    if origin in (OrderedDict, defaultdict) and len(arguments) == 2:
+        entries = Description("map", [inner(arguments[0], is_key=True), inner(arguments[1])])
+        return _defaultdict(entries, arguments[1]) if origin is defaultdict else _ordered(entries)
     if origin is list:
         return Description("list", [inner(arguments[0])])
     if origin in (tuple, deque):
@@ -117,6 +122,22 @@ def _container(origin: Any, arguments: tuple[Any, ...], inner: Callable[..., Des
         items = Description("set", [inner(arguments[0], is_key=True)])
         return converted(items, (set, frozenset), tuple, origin, Loaded(origin, is_mutable=origin is set))
     return None
+
+
+def _ordered(entries: Description) -> Description:
+    return converted(entries, dict, dict, OrderedDict, Loaded(OrderedDict, is_mutable=True))
+
+
+def _defaultdict(entries: Description, value: Any) -> Description | None:
+    """The class of the values is the `default_factory` of a copy."""
+    factory = get_origin(value) or value
+    if factory not in _forms.FACTORIES.values():
+        return None
+
+    def form(found: defaultdict[Any, Any]) -> str | None:
+        return None if found.default_factory is factory else _forms.form_of(found, defaultdict)
+
+    return converted(entries, dict, dict, partial(defaultdict, factory), Loaded(defaultdict, True, form))
 
 
 def _items(sequence: Sequence[object]) -> tuple[object, ...]:

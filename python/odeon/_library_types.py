@@ -1,13 +1,14 @@
 """Describes zoned times, numpy's arrays, and the types that are stored as strings. It imports no optional package."""
 
 import sys
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from dataclasses import replace
 from datetime import datetime, time
 from typing import Any, get_args
-from zoneinfo import ZoneInfo, ZoneInfoNotFoundError
+from zoneinfo import ZoneInfo
 
-from ._description import Description, Label, Loaded, Loss, converted, restricted
+from ._description import Description, Label, Loaded, converted, restricted
+from ._forms import check_zone, zone_named
 
 
 def as_string(name: str, cls: type, write: Callable[[Any], str], read: Callable[[str], Any]) -> Description:
@@ -31,25 +32,11 @@ def _read_zoned(text: str) -> datetime:
     moment = datetime.fromisoformat(iso)
     if not key:
         return moment
-    zone = _zone(key.removesuffix("]"))
+    zone = zone_named(key.removesuffix("]"))
     for local in (moment.replace(tzinfo=zone, fold=fold) for fold in (0, 1)):
         if moment.utcoffset() in (None, local.utcoffset()):
             return local
     return moment.astimezone(zone)  # The zone's rules have changed, so keep the instant.
-
-
-def _zone(key: str) -> ZoneInfo:
-    try:
-        return ZoneInfo(key)
-    except (ZoneInfoNotFoundError, OSError):
-        raise ValueError(f"the time zone {key[:60]!r} is unknown here. Check its name, or install `tzdata`") from None
-
-
-def _check_zoned(moment: object) -> Sequence[Loss]:
-    zone = getattr(moment, "tzinfo", None)
-    if zone is None or getattr(zone, "key", None) or type(zone).__name__ in ("timezone", "TzInfo"):
-        return ()
-    return [("", f"only the offset of its time zone {zone} is saved. Use `zoneinfo.ZoneInfo`")]
 
 
 def _write_time(of_day: time) -> str:
@@ -58,7 +45,7 @@ def _write_time(of_day: time) -> str:
     return of_day.isoformat()
 
 
-ZONED = replace(as_string("datetime", datetime, _write_zoned, _read_zoned), loaded=Loaded(datetime, check=_check_zoned))
+ZONED = replace(as_string("datetime", datetime, _write_zoned, _read_zoned), loaded=Loaded(datetime, check=check_zone))
 
 
 def describe(cls: type, arguments: tuple[Any, ...]) -> Description | None:
@@ -66,7 +53,7 @@ def describe(cls: type, arguments: tuple[Any, ...]) -> Description | None:
     if cls is time:
         return as_string("time", time, _write_time, time.fromisoformat)
     if cls is ZoneInfo:
-        return as_string("zone", ZoneInfo, lambda zone: zone.key, _zone)
+        return as_string("zone", ZoneInfo, lambda zone: zone.key, zone_named)
     if package in ("pathlib", "ipaddress"):
         return as_string("path" if package == "pathlib" else cls.__name__, cls, str, cls)
     if package == "numpy" and cls.__name__ == "ndarray":

@@ -4,16 +4,25 @@ import copy
 import dataclasses
 import inspect
 import weakref
-from collections import defaultdict
 from collections.abc import Callable
 from types import SimpleNamespace
 from typing import Any
 
-from . import _annotations, _attributes, _hints, _losses, _native, _records
+from . import _annotations, _attributes, _hints, _native, _records
 from ._actor import Actor, allocate
-from ._description import Loss, fields_of
+from ._description import Loaded, fields_of
 from ._methods import assigned_attributes, methods
 from ._upgrade import Upgrade, field_of
+
+Snapshot = list[tuple[bytes, bytes]]
+"""The value and the notes of each field."""
+
+
+class CopyContext:
+    """Stands for `ctx` in a copy of a saved state, which does not run."""
+
+    def __init__(self, system: object) -> None:
+        self.system = system
 
 
 def declared_attributes(cls: type[Actor]) -> list[str]:
@@ -35,7 +44,7 @@ def defaults(cls: type[Actor]) -> dict[str, Callable[[], object]]:
 def blank(cls: type[Actor], system: object) -> Any:
     """Returns an object with the defaults of its class, into which a copy of a state can be loaded."""
     actor: Any = allocate(cls)
-    actor.ctx = _losses.CopyContext(system)
+    actor.ctx = CopyContext(system)
     for name, make in defaults(cls).items():
         setattr(actor, name, make())
     return actor
@@ -50,7 +59,9 @@ class State:
         self.name = cls.__name__ if attribute is None else f"{cls.__name__}.{attribute}"
         unsaved = {*declared, *assigned_attributes(cls)} - {*self.saved}
         self.has_unsaved_fields = bool(unsaved)
-        if attribute is None:
+        self._others = _attributes.ActorAttributes(cls, self.saved) if attribute is None else None
+        _refuse_read_only(cls, self.saved)
+        if self._others is not None:
             undeclared = {name for name in unsaved if not name.startswith("_")} | _annotations.unhinted_attributes(cls)
             if undeclared:
                 name = min(undeclared)
@@ -62,34 +73,36 @@ class State:
             record = _records.record(
                 cls, _hints.describe, _records.fields_of(cls, self.saved, initial), [cls, SimpleNamespace]
             )
-            self.description = dataclasses.replace(record, loaded=_attributes.of_actor(cls, self.saved))
+            self.description = dataclasses.replace(record, loaded=Loaded(cls, check=self._others.check))
         else:
-            if attribute not in declared:
+            if attribute is None or attribute not in declared:
                 raise TypeError(f"{self.name} is the state, so declare its type in the class body")
             self.description = _hints.describe(
                 _annotations.resolve(*_annotations.annotations(cls)[attribute], self.name), self.name
             )
-        self.codec, self.report = _native.Codec(self.name, self.description), _losses.report
+        self.codec = _native.Codec(self.name, self.description)
         self._upgrades = [
             Upgrade(method, self) for method in methods(cls).values() if hasattr(method, "_odeon_upgrades")
         ]
         self.earlier = [upgrade.codec for upgrade in self._upgrades]
-        self._read_only = [name for name in self.saved if getattr(getattr(cls, name, None), "fset", True) is None]
         self._failed_upgrades = weakref.WeakSet[object]()
         fields = [(label.name, of) for label, of in fields_of(self.description)] or [("", self.description)]
         self._tables: dict[str, Any] = {name: of.objects[-1] for name, of in fields if of.kind == "table"}
+        self.has_tables = bool(self._tables)
 
     def check(self, actor: Actor) -> None:
-        """Refuses a new actor that could not be saved, or that would behave differently after it was loaded."""
+        """Refuses a new actor that could not be saved."""
         for name in self.saved:
             where = f"{type(actor).__name__}.{name}"
             if not hasattr(actor, name):
                 raise TypeError(f"{where} has no value. Give it a default, or set it in `__init__`")
-            _refuse_defaultdict(getattr(actor, name), where)
         self.codec.encode(self.get(actor))
-        for name in self._read_only:
-            text = "it is a property without a setter, so it is not loaded. Add a setter, or remove its type hint"
-            self.report(actor, [(f"{type(actor).__name__}.{name}", text)])
+        if self._others is not None:
+            try:
+                self._others.check(actor)
+            except TypeError as error:
+                raise TypeError(f"{self.name}: {error}") from None
+            self._others.reset(actor)
 
     def get(self, actor: Actor) -> object:
         return actor if self.attribute is None else getattr(actor, self.attribute)
@@ -105,6 +118,8 @@ class State:
             raise RuntimeError("an upgrade has failed")
         if upgrade is None:
             self.assign(actor, self._attributes_of(state))
+            if self._others is not None:
+                self._others.reset(actor)
             return
         try:
             self._upgrades[upgrade].run(actor, state)
@@ -117,40 +132,24 @@ class State:
 
     def assign(self, actor: Actor, attributes: dict[str, object]) -> None:
         for name, value in attributes.items():
-            if name not in self._read_only:
-                setattr(actor, name, value)
+            setattr(actor, name, value)
 
     def path(self, index: int) -> str:
-        """Names one of the values that `encode_fields` returns."""
+        """Names one of the fields of a snapshot."""
         fields = fields_of(self.description)
         return f"{self.name}.{fields[index][0].name}" if index < len(fields) else self.name
 
-    def reload(self, actor: Actor, may_be_undone: bool = False) -> None:
-        """Saves the state, loads a copy, and reports the differences. The actor keeps its own objects."""
-        try:
-            fields, losses = self.codec.save(self.get(actor))
-        except Exception as error:
-            if not may_be_undone:
-                self.report(actor, [(self.name, f"it cannot be saved: {error}")])
-            return
-        self.report(actor, losses or self._differences(actor, b"".join(fields)))
+    def snapshot(self, actor: Actor) -> Snapshot:
+        return self.codec.snapshot(self.get(actor))
 
-    def _differences(self, actor: Actor, saved: bytes) -> list[Loss]:
-        try:
-            loaded = self._attributes_of(self.codec.load(saved, actor.ctx.system._system))
-            names = [name for name, value in loaded.items() if not _losses.is_equal(getattr(actor, name), value)]
-        except Exception as error:
-            return [(self.name, f"it cannot be loaded: {error}")]
-        text = (
-            "it is loaded as another value. Check its classes for setters that change a value, and for keys that change"
-        )
-        return [(f"{type(actor).__name__}.{name}", text) for name in names]
+    def restore(self, actor: Actor, snapshot: Snapshot) -> None:
+        self.load(actor, self.codec.restore(snapshot, actor.ctx.system._system), None)
 
 
-def _refuse_defaultdict(value: object, where: str) -> None:
-    if isinstance(value, defaultdict):
-        raise TypeError(
-            f"{where} would be loaded as a plain dict. Use `setdefault` or a `Counter`, not a `defaultdict`"
-        )
-    for field in dataclasses.fields(value) if dataclasses.is_dataclass(value) else ():
-        _refuse_defaultdict(getattr(value, field.name), f"{where}.{field.name}")
+def _refuse_read_only(cls: type[Actor], saved: list[str]) -> None:
+    for name in saved:
+        if getattr(getattr(cls, name, None), "fset", True) is None:
+            raise TypeError(
+                f"{cls.__name__}.{name} is a property without a setter, so it could not be loaded. "
+                "Add a setter, or remove its type hint"
+            )

@@ -121,6 +121,8 @@ def _is_current(cls: type) -> bool:
 class System(Access):
     """A program's access to actors. It comes from `odeon.run`, `odeon.local` or `odeon.connect`."""
 
+    _checks_every_read = False
+
     def __init__(self, system: _native.System) -> None:
         super().__init__(system)
         self._classes: dict[str, type[Actor]] = {}

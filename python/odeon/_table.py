@@ -4,8 +4,8 @@ import functools
 from collections.abc import AsyncIterator, Iterable, Mapping
 from typing import Any, Generic, NoReturn, TypeVar, get_args, overload
 
-from . import _hints, _native
-from ._description import GENERIC, Description, Loaded, Loss
+from . import _hints, _native, _read_rows
+from ._description import GENERIC, Description, Loaded
 from ._loop import wait
 
 K = TypeVar("K")
@@ -13,27 +13,25 @@ V = TypeVar("V")
 D = TypeVar("D")
 
 _KEY_KINDS = {"string", "bytes", "uuid", *(f"{sign}{bits}" for sign in "iu" for bits in (8, 16, 32, 64, 128))}
-_LOSSES_MAX = 32
 _EMPTY = _native.Table().root()
+_MISSING: Any = object()
 
 
 class Table(Generic[K, V]):
     """An ordered map that may be far larger than memory: `lines: odeon.Table[int, Line] = odeon.Table()`.
 
     It has to be a top-level field of a durable actor's state. Its changes are committed together with the other fields.
-    Reads return copies, so insert a row again after you have changed it.
+    Reads return copies, so insert a row again after you have changed it. A handler that forgets this fails.
     """
 
     def __init__(self) -> None:
         self._raw = _native.Table()
         self._types: _Types | None = None
-        self._losses: dict[str, str] = {}
 
     def insert(self, key: K, value: V) -> None:
         """Adds or replaces a row. Raises `odeon.TooBig` and changes nothing if the row is too large."""
-        losses = self._typed().insert(self._raw, key, value)
-        if losses and len(self._losses) < _LOSSES_MAX:
-            self._losses.update(losses)
+        self._typed().insert(self._raw, key, value)
+        self._note_replaced(key, value)
 
     def update(self, rows: Mapping[K, V] | Iterable[tuple[K, V]]) -> None:
         """Inserts several rows."""
@@ -43,10 +41,13 @@ class Table(Generic[K, V]):
     def remove(self, key: K) -> None:
         """Removes a row, if it exists."""
         self._typed().remove(self._raw, key)
+        self._note_replaced(key, None)
 
     def clear(self) -> None:
         """Removes all rows at once. Their space is freed in the background."""
         self._raw.clear()
+        if (rows := _read_rows.CURRENT.get()) is not None:
+            rows.clear(self._raw)
 
     __setitem__, __delitem__ = insert, remove
 
@@ -56,30 +57,49 @@ class Table(Generic[K, V]):
     async def get(self, key: K, default: D) -> V | D: ...
     async def get(self, key: K, default: object = None) -> object:
         """Returns a copy of a row, or the default if there is none."""
-        return await wait(self._typed().get(self._raw, key, default))
+        value = await wait(self._typed().get(self._raw, key, _MISSING))
+        return default if value is _MISSING else self._note_read(key, value)[1]
 
     async def range(
         self, start: K | None = None, end: K | None = None, *, reverse: bool = False, limit: int | None = None
     ) -> list[tuple[K, V]]:
         """Returns the rows from `start` and below `end`. With `reverse`, the greatest key comes first."""
-        rows, _ = await wait(self._typed().range(self._raw, (start, end), reverse, limit).read(True))
-        return rows
+        rows = await wait(self._typed().range(self._raw, (start, end), reverse, limit).all())
+        return [self._note_read(*row) for row in rows]
 
     async def items(
         self, start: K | None = None, end: K | None = None, *, reverse: bool = False
     ) -> AsyncIterator[tuple[K, V]]:
-        """Yields the same rows. It reads a few pages at a time, so the range can have any size."""
-        rest = self._typed().range(self._raw, (start, end), reverse, None)
+        """Yields the same rows. It reads a few pages at a time, so the range can have any size.
+
+        The table may change meanwhile. Each row is yielded as it is at that moment, removed rows are skipped, and added
+        ones are left out.
+        """
+        walk = self._typed().range(self._raw, (start, end), reverse, None).walk()
         while True:
-            rows, rest = await wait(rest.read(False))
+            rows, walk = await wait(walk.read())
             if not rows:
                 return
-            for row in rows:
-                yield row
+            rows.reverse()
+            while rows:
+                key, value = rows.pop()
+                if not walk.is_current():
+                    value = await wait(self._typed().get(self._raw, key, _MISSING))
+                if value is not _MISSING:
+                    yield self._note_read(key, value)
 
     async def count(self, start: K | None = None, end: K | None = None) -> int:
         """Counts the rows from `start` and below `end` without reading them all. `count(end=key)` is a key's rank."""
         return await wait(self._typed().range(self._raw, (start, end), False, None).count())
+
+    def _note_read(self, key: K, value: Any) -> tuple[K, V]:
+        if (rows := _read_rows.CURRENT.get()) is not None and self._types and self._types.has_mutable_rows:
+            rows.add(self._raw, self._types.of_rows, key, value)
+        return key, value
+
+    def _note_replaced(self, key: K, value: object) -> None:
+        if (rows := _read_rows.CURRENT.get()) is not None and self._types:
+            rows.replace(self._raw, self._types.of_rows, key, value)
 
     def _needs_await(self, *_: object) -> NoReturn:
         raise TypeError("reading a table needs `await`. Use `get`, `count`, `range` or `items` in an `async def`")
@@ -91,7 +111,7 @@ class Table(Generic[K, V]):
         if self._raw.root() != _EMPTY:
             raise TypeError("a table cannot be copied. Copy its rows instead")
         copy: Table[K, V] = Table()
-        vars(copy).update(vars(self), _raw=copy._raw, _losses={})
+        vars(copy).update(vars(self), _raw=copy._raw)
         return copy
 
     __copy__ = __deepcopy__
@@ -113,9 +133,12 @@ class _Types:
         if len(parts) != 2 or not _is_key(parts[0]):
             raise TypeError(f"{where}: write `odeon.Table[K, V]`, where K is int, str, bytes, UUID or a tuple of these")
         self.key = parts[0]
-        self.native = _native.TableType(
-            _native.Codec(f"a key of {where}", parts[0]), _native.Codec(f"a row of {where}", parts[1])
-        )
+        key = _native.Codec(f"a key of {where}", parts[0])
+        row = _native.Codec(f"a row of {where}", parts[1])
+        self.native = _native.TableType(key, row)
+        self.of_rows = _read_rows.RowType(where, key, row)
+        self.has_mutable_rows = _is_mutable(parts[1])
+        _native.report_sent_values_to(_read_rows.CURRENT)
 
     def adopt(self, table: object) -> _native.Table:
         """Gives the types of a field to the table that it holds."""
@@ -136,6 +159,11 @@ def _is_key(of: Description) -> bool:
     return all(map(_is_key, of.parts)) if of.kind == "tuple" else of.kind in _KEY_KINDS
 
 
+def _is_mutable(of: Description) -> bool:
+    is_own_mutable = of.kind in ("list", "map", "json") or (of.loaded is not None and of.loaded.is_mutable)
+    return is_own_mutable or any(map(_is_mutable, of.parts))
+
+
 @functools.cache
 def _types_of(hint: Any) -> _Types:
     return _Types([_hints.describe(part, "a table") for part in get_args(hint)], "a table")
@@ -144,12 +172,7 @@ def _types_of(hint: Any) -> _Types:
 def _describe(parts: list[Description], where: str) -> Description:
     types = _Types(parts, where)
     objects = [lambda table: types.adopt(table).root(), types.load, types.adopt]
-    return Description("table", parts, objects=objects, loaded=Loaded(Table, check=_losses_of))
-
-
-def _losses_of(table: object) -> list[Loss]:
-    """Lets the next save warn of the parts of inserted rows that were not stored."""
-    return list(table._losses.items()) if isinstance(table, Table) else []
+    return Description("table", parts, objects=objects, loaded=Loaded(Table))
 
 
 GENERIC[Table] = _describe

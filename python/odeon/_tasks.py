@@ -97,6 +97,11 @@ def start(
     return task
 
 
+def has_tasks(scope: _native.Scope) -> bool:
+    """Returns whether an instance has unfinished tasks besides its running handler."""
+    return any(guard is not None for guard in list(_owned.get(scope.instance_id(), {}).values()))
+
+
 def _cancel(scope: _native.Scope) -> list[asyncio.Future[Any]]:
     """Cancels the tasks of an instance, and returns those that had not finished."""
     return [task for task in list(_owned.get(scope.instance_id(), ())) if task.cancel()]

@@ -7,17 +7,19 @@ with a copy, the task's later changes would not be saved.
 import dataclasses
 import operator
 from collections import deque
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from . import _models
-from ._definition import Definition
 from ._library_types import is_array
 from ._table import Table
+
+if TYPE_CHECKING:
+    from ._definition import Definition
 
 _IMMUTABLE = {type(None), bool, int, float, str, bytes}
 
 
-def path_of(definition: Definition, actor: object, field: int) -> list[str]:
+def path_of(definition: "Definition", actor: object, field: int) -> list[str]:
     """Returns the attributes that lead from an actor to a field of its state."""
     if (attribute := definition.options.state) is None:
         return definition.state.saved[field : field + 1] if definition.state else []

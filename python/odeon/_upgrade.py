@@ -2,6 +2,7 @@
 
 import copy
 import inspect
+import logging
 from collections.abc import Collection, Iterable, Iterator
 from typing import TYPE_CHECKING, Any
 
@@ -10,7 +11,6 @@ from ._access import WatchableDict, assignments_to, reads_of
 from ._actor import Actor, options_of
 from ._description import ABSENT, Description, Label, fields_of
 from ._library_types import is_array
-from ._losses import report
 from ._methods import Method, parameters
 from ._table import Table
 
@@ -122,6 +122,11 @@ class Upgrade:
         self._old_names = [label.name for label, _ in fields_of(earlier)]
         self._names = [label.name for label, _ in fields_of(state.description)]
         self._common = _common_fields(state.name, earlier, state.description)
+        self._warned = set[str]()
+        # These are copied together, so that an object in two of them stays one object.
+        self._copyable = [field for field in self._common if field.has_same_type]
+        self._old_values = _native.Codec(state.name, Description("tuple", [one.old_type for one in self._copyable]))
+        self._values = _native.Codec(state.name, Description("tuple", [one.type for one in self._copyable]))
 
     def run(self, actor: Actor, old: object) -> None:
         if not (self._old_names and self._names):
@@ -131,6 +136,7 @@ class Upgrade:
         if attribute is not None:
             setattr(actor, attribute, initial := _watchable(initial))
         before = [(field, field.stored_values([old]), field.encode(initial)) for field in self._common]
+        stored_copies = self._copies(actor, old)
         with (
             reads_of(old, self._old_names) as read,
             reads_of(initial, self._names) as used,
@@ -157,10 +163,22 @@ class Upgrade:
                     self._report_reset(actor, field.reset_parts([state], parts))
                 continue
             if field.has_same_type and field.old_name not in read:
-                copies[field.name] = field.codec.load(stored, actor.ctx.system._system)
+                copies[field.name] = stored_copies[field.name]
             else:
                 self._report(actor, field, field.old_name in read)
         self._state.assign(actor, copies if attribute is None else {attribute: _replaced(state, copies)})
+
+    def _copies(self, actor: Actor, old: object) -> dict[str, object]:
+        snapshot = self._old_values.snapshot((*(field_of(old, field.old_name) for field in self._copyable),))
+        values = self._values.restore(snapshot, actor.ctx.system._system)
+        return {field.name: value for field, value in zip(self._copyable, values, strict=True)}
+
+    def _warn(self, actor: Actor, losses: Iterable[tuple[str, str]]) -> None:
+        """Warns once of each field, except for a copy of a state, which is not saved."""
+        for field, text in losses if hasattr(actor.ctx, "_raw") else ():
+            if field not in self._warned:
+                self._warned.add(field)
+                logging.getLogger("odeon").warning("%s: %s: %s", actor.ctx._raw.label(), field, text)
 
     def _call(self, actor: Actor, old: object) -> None:
         result, state = self._method(actor, old), self._state.get(actor)
@@ -171,7 +189,7 @@ class Upgrade:
         handled = {*read, *options_of(type(actor)).purge, *(field.old_name for field in self._common)}
         text = f"the upgrade `{self._method.__name__}` does not use this earlier field, so the stored value is lost"
         remedy = "Use it in the upgrade, declare a rename with `odeon.Was`, or name it in `purge`"
-        report(
+        self._warn(
             actor,
             [(f"{self._state.name}.{name}", f"{text}. {remedy}") for name in self._old_names if name not in handled],
         )
@@ -181,11 +199,11 @@ class Upgrade:
             f"the upgrade `{self._method.__name__}` edits its default and not the stored value, which is lost. "
             f"Read `{field.old_name}` from the earlier state"
         )
-        report(actor, [(field.path, text)])
+        self._warn(actor, [(field.path, text)])
 
     def _report_reset(self, actor: Actor, fields: Iterable[_CommonField]) -> None:
         text = f"the upgrade `{self._method.__name__}` gives it a default, so the stored value is lost"
-        report(actor, [(field.path, f"{text}. Copy it from the earlier state") for field in fields])
+        self._warn(actor, [(field.path, f"{text}. Copy it from the earlier state") for field in fields])
 
     def _report(self, actor: Actor, field: _CommonField, is_read: bool) -> None:
         cause = f"reads the earlier `{field.old_name}`" if is_read else "has it with another type"
@@ -193,4 +211,4 @@ class Upgrade:
             f"the upgrade `{self._method.__name__}` {cause}, but leaves it at its default, "
             "so the stored value is lost. Assign it in the upgrade"
         )
-        report(actor, [(field.path, text)])
+        self._warn(actor, [(field.path, text)])

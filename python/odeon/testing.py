@@ -2,7 +2,6 @@
 
 import contextlib
 import itertools
-import warnings
 from collections import deque
 from collections.abc import Callable
 from typing import Any, Generic, Self, TypeVar
@@ -14,21 +13,16 @@ from ._definition import definition_of
 from ._durations import Duration, seconds
 from ._hosting import Capabilities, Hosting, native_types
 from ._loop import wait
-from ._losses import TESTED
 from ._message import Message
 from ._reference import Ref
 from ._sleeps import Sleeps
 from ._system import CreateOptions, Key, System
 
-__all__ = ["Probe", "StateWarning", "TestSystem"]
+__all__ = ["Probe", "TestSystem"]
 
 M = TypeVar("M", bound=Message[Any])
 
 _probe_numbers = itertools.count()
-
-
-class StateWarning(UserWarning):
-    """A part of a durable actor's state would not survive a restart."""
 
 
 class TestSystem(System):
@@ -36,14 +30,13 @@ class TestSystem(System):
 
     The clock applies to timers, reminders, saves, `ctx.now()` and the actors' `asyncio.sleep`. Timeouts use real time.
 
-    After every message, the state of a durable actor is reloaded and compared. A difference is a `StateWarning`, or
-    with `strict=True` an `AssertionError`, at the next `settle`, `advance` or `crash`, or at the end of the block.
+    Every call of a handler with `@odeon.reads` is checked, whatever the size of its state. `strict` has no effect.
     """
 
     __test__ = False  # pytest would collect a class with this name.
+    _checks_every_read = True
 
     def __init__(self, *actors: type[Actor], capabilities: Capabilities | None = None, strict: bool = False) -> None:
-        self._is_strict, self._losses = strict, list[str]()
         self._hosting, self._exit = Hosting(), contextlib.ExitStack()
         self._test = _native.TestSystem(self._hosting.bell, self._hosting.token, list((capabilities or {}).items()))
         super().__init__(self._test.system())
@@ -55,23 +48,12 @@ class TestSystem(System):
     async def __aenter__(self) -> Self:
         self._exit.enter_context(self._hosting.running(self))
         self._exit.enter_context(self._sleeps.recorded())
-        TESTED[self] = self._losses
-        self._exit.callback(TESTED.pop, self)
         return self
 
-    async def __aexit__(self, failure: object = None, *_: object) -> None:
+    async def __aexit__(self, *_: object) -> None:
         with self._exit:
             self._test.kill_all()
             await self.stop()
-        # The test's own exception is not replaced.
-        self._show_losses(self._is_strict and failure is None)
-
-    def _show_losses(self, fails: bool) -> None:
-        losses, self._losses[:] = self._losses[:], []
-        if losses and fails:
-            raise AssertionError("\n".join(["a state would not survive a restart:", *losses]))
-        for loss in losses:
-            warnings.warn(loss, StateWarning, stacklevel=3)
 
     async def settle(self) -> None:
         """Waits until every mailbox is empty and no handler, pipe or durable task runs.
@@ -83,7 +65,6 @@ class TestSystem(System):
     async def advance(self, duration: Duration) -> None:
         """Moves the clock forward. Each timer and reminder on the way is handled at its own time."""
         await self._sleeps.advance(seconds(duration))
-        self._show_losses(self._is_strict)
 
     async def crash(self, actor: Ref[Any]) -> None:
         """Kills an actor as a host failure would, so that it loses its unsaved changes."""

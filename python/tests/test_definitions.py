@@ -1,7 +1,6 @@
 """Mistakes in a class are reported with its name."""
 
 import re
-from collections import defaultdict
 from dataclasses import dataclass
 
 import pytest
@@ -59,7 +58,6 @@ async def test_only_an_instance_of_a_message_class_can_be_sent(system):
     [
         ({}, odeon.StartFailed, " has no value"),
         ({"items": None}, TypeError, ": expected dict"),
-        ({"items": defaultdict(int)}, odeon.StartFailed, " would be loaded as a plain dict"),
     ],
 )
 async def test_an_initial_state_that_would_not_survive_a_save_is_refused(system, default, error, text):

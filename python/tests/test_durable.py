@@ -69,7 +69,6 @@ async def test_a_transaction_undoes_an_exception_and_a_value_of_the_wrong_type(s
         assert await actor.ask(NOTES) == ["kept"]
 
 
-@pytest.mark.filterwarnings("ignore::odeon.testing.StateWarning")
 async def test_a_change_that_cannot_be_saved_is_not_acknowledged(system):
     with pytest.raises(odeon.Error, match=r"Always.notes\[0\]: expected str") as failed:
         await system.named(Always, 1).ask(call(lambda actor: actor.notes.append(1)))

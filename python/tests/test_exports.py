@@ -23,6 +23,12 @@ class Put(odeon.Message[None]):
 class Get(odeon.Message[str]): ...
 
 
+class Share(odeon.Message[None]): ...
+
+
+class Append(odeon.Message[str]): ...
+
+
 class Pay(odeon.Message[int]):
     price: Annotated[Price, odeon.Was("cost")]
 
@@ -36,6 +42,14 @@ class Document(odeon.Actor, name="py.document", durable="always"):
 
     def get(self, _: Get):
         return json.dumps(self.body)
+
+    def share(self, _: Share):
+        items = [(1,)]
+        self.body = [items, items]
+
+    def append(self, _: Append):
+        self.body[0].append(2)
+        return repr(self.body)
 
     def pay(self, pay: Pay):
         self.price.cents += pay.price.cents
@@ -74,6 +88,18 @@ def test_an_import_restores_what_was_exported_or_edited(cluster, tmp_path, key):
     assert import_as(cluster, f"{key}-copy", line, tmp_path).ask(Get()) == TEXTS[key]
     line["fields"]["body"] = 7
     assert import_as(cluster, f"{key}-edited", line, tmp_path).ask(Get()) == "7"
+
+
+def test_an_import_keeps_the_objects_unless_their_values_are_edited(cluster, tmp_path):
+    cluster.system.named(Document, "shared").blocking.ask(Share())
+    line = exported(cluster, "shared")
+    assert [*line["fields"]] == ["body", "cost"]
+    assert import_as(cluster, "shared-copy", line, tmp_path).ask(Append()) == "[[(1,), 2], [(1,), 2]]"
+    line["fields"]["body"] = [[[1]], [[3]]]
+    assert import_as(cluster, "shared-edited", line, tmp_path).ask(Append()) == "[[(1,), 2], [(3,)]]"
+    line["shapes"]["#objects"]["body"] = "ff"
+    with pytest.raises(odeon.StartFailed, match="without the entry `#objects`"):
+        import_as(cluster, "shared-damaged", line, tmp_path).ask(Append())
 
 
 def test_every_line_of_an_export_without_a_count_is_a_state(cluster, tmp_path):

@@ -1,4 +1,4 @@
-"""Generated state types and values: each one survives a crash unchanged, or its field is reported.
+"""Generated state types and values: each one survives a crash unchanged, or its message fails.
 
 `ODEON_SEED` and `ODEON_EXAMPLES` select other and more examples.
 """
@@ -14,18 +14,25 @@ from decimal import Decimal
 from functools import partial
 from typing import Literal, NamedTuple, TypedDict
 from uuid import UUID
+from zoneinfo import ZoneInfo
 
 from hypothesis import HealthCheck, Phase, event, given, note, seed, settings
 from hypothesis import strategies as st
 
 import odeon
+from odeon.testing import TestSystem
 from scripted import Scripted, call
 
 Level = enum.IntEnum("Level", ["Low", "High"])
 Word = enum.StrEnum("Word", ["a", "b"])
 WEST = timezone(timedelta(hours=-5))
+ZONES = st.sampled_from([UTC, WEST, timezone(timedelta(hours=1), "CET"), ZoneInfo("Europe/Berlin")])
 TEXT, INTEGERS = st.text("a1é\0😀", max_size=3), st.integers(-(2**63), 2**63 - 1)
-TIMES = st.datetimes(datetime(1970, 1, 1)).map(lambda time: time.replace(tzinfo=UTC, fold=0))
+TIMES = st.builds(
+    lambda time, zone: time.replace(tzinfo=zone, fold=0),
+    st.datetimes(datetime(1970, 1, 2), datetime(9999, 1, 1)),
+    ZONES,
+)
 JSON = st.recursive(
     st.none() | st.booleans() | st.integers() | st.floats(allow_nan=False, allow_infinity=False) | TEXT,
     lambda inner: st.lists(inner, max_size=2) | st.dictionaries(TEXT, inner, max_size=2),
@@ -43,12 +50,12 @@ LEAVES = [
     (bytes, st.binary(max_size=3), [bytearray(b"a")]),
     (Decimal, st.decimals(allow_nan=False), [1]),
     (date, st.dates(), [datetime.min]),
-    (datetime, TIMES, [datetime.max.replace(tzinfo=WEST)]),
+    (datetime, TIMES, [datetime.max.replace(tzinfo=WEST), datetime(2020, 1, 1)]),
     (timedelta, st.timedeltas(timedelta(0)), [timedelta(-1)]),
     (UUID, st.uuids(), [""]),
     (Level, st.sampled_from(Level), [1]),
     (Literal["a", "b"], st.sampled_from("ab"), [Word.b]),
-    (odeon.Json, JSON, [{1: "a", "1": "b"}, (1,), [Counter("a")], [[]] * 2, Level.Low, Word.a]),
+    (odeon.Json, JSON, [{1: "a", "1": "b"}, {"a": {1: (2,)}}, (1,), [Counter("a")], [[]] * 2, Level.Low, Word.a]),
 ]
 
 
@@ -63,12 +70,15 @@ class Values:
         self.is_proper &= not strays
         return strays
 
+    def any_of(self, *choices):
+        return self.draw(st.sampled_from(choices))
+
     def pick(self, proper, *others):
         return self.draw(st.sampled_from(others)) if self.strays() else proper
 
     def several(self, make):
         items = [make(self) for _ in range(self.draw(st.sampled_from([1, 2, 0])))]
-        return items * self.pick(1, 2)
+        return items * self.draw(st.sampled_from([1, 1, 2]))
 
     def keys(self, make):
         keys = []
@@ -91,17 +101,19 @@ def leaf(hint, proper, others):
 
 def sequence(cls, item):
     hint = tuple[item.hint, ...] if cls is tuple else cls[item.hint]
-    return Kind(hint, lambda values: values.pick(cls, list, tuple)(values.several(item.make)))
+    return Kind(hint, lambda values: values.pick(values.any_of(cls, list), tuple)(values.several(item.make)))
 
 
 def set_of(cls, item):
-    return Kind(cls[item.hint], lambda values: values.pick(cls, set, frozenset)(values.keys(item.make)))
+    return Kind(cls[item.hint], lambda values: values.any_of(cls, set, frozenset)(values.keys(item.make)))
 
 
 def mapping(key, item):
     def make(values):
         entries = dict(zip(values.keys(key.make), values.several(item.make), strict=False))
-        return values.pick(dict, OrderedDict, Counter, partial(defaultdict, int))(entries)
+        return values.pick(
+            values.any_of(dict, OrderedDict, Counter, partial(defaultdict, int)), partial(defaultdict, id)
+        )(entries)
 
     return Kind(dict[key.hint, item.hint], make)
 
@@ -145,6 +157,8 @@ KINDS = st.recursive(st.sampled_from([leaf(*row) for row in LEAVES]), compound, 
 
 def picture(value, mutable):
     """Returns all that a program can tell about a value, and adds the ids of its mutable objects to a list."""
+    if isinstance(value, datetime):
+        return f"{value.isoformat()} {value.tzinfo}"
     if type(value) in (bool, int, float):
         return repr(int(value)) if value % 1 == 0 else repr(value)
     if dataclasses.is_dataclass(value):
@@ -153,6 +167,8 @@ def picture(value, mutable):
         parts = value.items() if isinstance(value, dict) else value
     else:
         return repr(value)
+    if isinstance(value, defaultdict):
+        parts = [*parts, value.default_factory]
     if type(value).__hash__ in (None, object.__hash__) and type(value).__name__ != "Empty":
         mutable.append(id(value))
     parts = [picture(part, mutable) for part in parts]
@@ -167,17 +183,15 @@ def observed(value):
 async def save_and_load(hint, value):
     """Returns the error of the save, and the value after a kill. The actor has to start again in any case."""
     body = {"__annotations__": {"item": list[hint]}, "item": []}
-    cls, refusal, loaded = type("Shop", (Scripted,), body, name="shop", durable="always"), None, []
-    async with odeon.local(in_memory=True) as system:
+    cls, refusal, loaded = type("Shop", (Scripted,), body, name="shop", durable="always", transactional=True), None, []
+    async with TestSystem() as system:
         actor = system.named(cls, 1)
         try:
             await actor.ask(call(lambda actor: actor.item.append(value) or setattr(actor, "_is_first", True)))
-        except odeon.Decode as error:
+        except odeon.Error as error:
             refusal = str(error)
-        actor.kill()
-        assert not await actor.ask(
-            call(lambda actor: loaded.extend(actor.item) or hasattr(actor, "_is_first")), retry=True
-        )
+        await system.crash(actor)
+        assert not await actor.ask(call(lambda actor: loaded.extend(actor.item) or hasattr(actor, "_is_first")))
     return refusal, loaded
 
 
@@ -190,16 +204,13 @@ async def save_and_load(hint, value):
     suppress_health_check=list(HealthCheck),
 )
 @given(KINDS, st.data())
-def test_a_state_survives_or_its_field_is_reported(caplog, kind, data):
+def test_a_state_survives_or_its_message_fails(kind, data):
     values = Values(data.draw)
     value = kind.make(values)
     note(f"{kind.hint}: {value!r}")
-    caplog.clear()
     refusal, loaded = asyncio.run(save_and_load(kind.hint, value))
-    is_reported = "Shop.item" in caplog.text
-    event("refused" if refusal else "reported" if is_reported else "kept")
+    event("refused" if refusal else "kept")
     if refusal:
         assert not values.is_proper and "Shop" in refusal and "item" in refusal and loaded == []
     else:
-        assert is_reported == (observed(loaded) != observed([value])) or "zone UTC-05:00" in caplog.text
-        assert not (is_reported and values.is_proper)
+        assert observed(loaded) == observed([value])

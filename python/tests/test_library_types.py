@@ -190,13 +190,10 @@ def test_a_value_that_would_change_is_refused(hint, value):
 
 
 @pytest.mark.parametrize(("key", "text"), [(-7, "-7"), (1e-9, "1e-09"), (True, "true"), (None, "null")])
-def test_keys_that_become_equal_in_free_form_json_get_one_warning(caplog, key, text):
+def test_keys_that_become_equal_in_free_form_json_are_refused(key, text):
     odeon.to_json({"apart": [{key: "a"}, {text: "b"}]}, dict[str, Any])
-    assert not caplog.messages
-    for _ in range(2):
+    with pytest.raises(ValueError, match=f"both become {text!r}"):
         odeon.to_json({"together": {key: "a", text: "b"}}, dict[str, Any])
-    [warning] = caplog.messages
-    assert f"both become {text!r}" in warning
 
 
 class Change(odeon.Message[str]):

@@ -1,22 +1,21 @@
-"""Whatever is saved loads again and is equal, or the user is told the class and the field."""
+"""Whatever is saved loads again and is equal, or its message fails with the class and the field."""
 
-import asyncio
 import enum
 import functools
-import sys
 import threading
-from collections import Counter, OrderedDict, defaultdict
+from collections import Counter, OrderedDict, defaultdict, deque
 from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta, timezone, tzinfo
 from decimal import Decimal
-from typing import NamedTuple, TypedDict
+from http import HTTPStatus
+from typing import Annotated, Any, NamedTuple, TypedDict
+from zoneinfo import ZoneInfo
 
+import numpy
 import pytest
 
 import odeon
-from hosts import dev_cluster, until
-from odeon.testing import TestSystem
-from scripted import Call, Note, Scripted, call
+from scripted import NOTES, Note, Scripted, awaiting, call
 
 
 @dataclass
@@ -97,7 +96,7 @@ def having(value, **attributes):
 
 def shop_with(hint, default=None, **options):
     body = {"__annotations__": {"item": hint}, "item": default}
-    return type("Shop", (Scripted,), body, **{"name": "shop", "durable": "always", **options})
+    return type("Shop", (Scripted,), body, **{"name": "shop", "durable": "always", "transactional": True, **options})
 
 
 def store(value, name="item"):
@@ -111,185 +110,263 @@ async def reloaded(system, actor):
     return found[0]
 
 
-async def send_twice(cls, message):
-    """Runs outside a `TestSystem`, so that only the checks of a real program apply."""
-    async with odeon.local(in_memory=True) as system:
-        for key in (1, 2):
-            await system.named(cls, key).ask(message)
-
-
-@pytest.mark.parametrize(
-    ("hint", "value", "text"),
-    [
-        (
-            tuple[Order, list[Order]],
-            (order := Order(), [order]),
-            "[1][*]: it holds the same `Order` object as Shop.item[0]",
-        ),
-        (list[list[int]], [[0]] * 2, "[*]: it holds the same `list` object more than once"),
-        (dict[str, set[int]], dict.fromkeys("ab", {1} - {2}), "[*]: it holds the same `set`"),
-        (tuple[list[int], odeon.Json], (items := [], {"a": items}), "[1]: it holds the same `list`"),
-        (Mixed, having(Mixed(), version=2), ".version: it is not a field of Mixed"),
-        (Undecorated, Undecorated(), ".tags: it is not a field of Undecorated"),
-        (Compact, having(Compact(), version=2), ".version: it is not a field"),
-        (list[Order | Key], [Key(), having(Order(), _tip=1)], "[*]._tip: it is not a field"),
-        (dict[str, int], Counter(), ": a value of the type `Counter` is loaded as `dict`"),
-        (dict[str, int], defaultdict(int), ": a value of the type `defaultdict`"),
-        (dict[str, int], OrderedDict(), ": a value of the type `OrderedDict`"),
-        (float, Decimal("0.1"), ": a value of the type `Decimal` is loaded as `float`"),
-        (float, 2**53 + 1, ": a number is rounded"),
-        (dict[int, int], {Level.Low: 1}, ".(key): a value of the type `Level`"),
-        (odeon.Json, {1: "a", "1": "b"}, ": a key of the type `int`"),
-        (datetime, datetime(2020, 6, 1, tzinfo=Seasonal()), ": its time zone"),
-        (datetime, LAST, ": its time zone UTC-05:00 is not saved"),
-    ],
-)
-async def test_a_save_warns_once_of_what_it_loses(caplog, hint, value, text):
-    await send_twice(shop_with(hint | None), store(value))
-    (warning,) = warnings_in(caplog)
-    assert f"shop/1: Shop.item{text}" in warning
-
-
-def warnings_in(caplog):
-    return [message for message in caplog.messages if "Shop" in message]
-
-
-async def test_attributes_of_an_actor_that_are_not_saved_are_named(caplog):
-    class Shop(odeon.Actor, name="shop", durable="always"):
-        _n: int = 0
-
-        def note(self, _: Note):
-            self._n, self._lock = self._n + 1, threading.Lock()
-
-    await send_twice(Shop, Note(""))
-    await send_twice(shop_with(int, 0), store(1, "total"))
-    await send_twice(shop_with(int, 0), store(1, "_cache"))
-    await send_twice(shop_with(int, 0, state="item"), store(1, "cache"))
-    await send_twice(shop_with(int, property(lambda _: 1)), Note(""))
-    assert [warning.split(": ")[1] for warning in warnings_in(caplog)] == ["Shop._n", "Shop.total", "Shop.item"]
-
-
-@pytest.mark.parametrize("blocking", [False, True])
-async def test_a_change_under_reads_is_named_but_that_of_a_task_is_not(caplog, blocking):
-    class Shop(odeon.Actor, name="shop", durable="always", blocking=blocking):
-        by_task: int = 0
-        hits: int = 0
-        seen: list[str] = []
-
-        @odeon.reads
-        def count(self, _: Call):
-            self.hits += 1
-
-        @odeon.reads
-        async def look(self, note: Note):
-            await self.ctx.spawn(self._task())
-            with pytest.raises(TimeoutError):
-                async with asyncio.timeout(0):
-                    await asyncio.Event().wait()
-            self.seen.append(note.text)
-
-        async def _task(self):
-            self.by_task += 1
-
-    await send_twice(Shop, Call(0))
-    await send_twice(Shop, Note(""))
-    hits, seen = warnings_in(caplog)
-    assert "Shop.hits: `count` changes it" in hits and "Shop.seen: `look` changes it" in seen
-
-
-@pytest.mark.filterwarnings("ignore:shop/1")
-@pytest.mark.parametrize(
-    ("hint", "default", "value"),
-    [
-        (set[set[int]], set(), {frozenset({1})}),
-        (dict[list[int], int], {}, {(1, 2): 3}),
-        (datetime | None, None, LAST),
-        (Decimal, Decimal(0), Price("1.5")),
-        (Point, Point(0, 0), Point(1, 2)),
-        (Row, Row(x=0, y=0), Row(x=1, y=2)),
-        (datetime, LAST, datetime(2020, 1, 1, tzinfo=UTC)),
-        (timedelta, timedelta(0), timedelta(1, 2, 3)),
-    ],
-)
-async def test_a_saved_value_loads_again(system, hint, default, value):
-    actor = system.named(shop_with(hint, default, state="item"), 1)
-    await actor.ask(store(value))
-    assert await reloaded(system, actor) == value
-
-
-@pytest.mark.filterwarnings("ignore:shop/1")
-@pytest.mark.parametrize(
-    ("hint", "value"),
-    [
-        (set[Key], {Key((1,))}),
-        (dict[odeon.Json, int], {(1,): 1}),
-        (Failure, Failure(1)),
-        (odeon.Json, functools.reduce(lambda inner, _: [inner], range(850), [])),
-    ],
-)
-async def test_a_value_that_might_not_load_is_not_stored(system, hint, value):
-    actor = system.named(shop_with(hint | None), 1)
-    with pytest.raises(odeon.Error, match=r"Shop.*item"):
-        await actor.ask(store(value))
-    assert await reloaded(system, actor) is None
-
-
-async def test_ordinary_values_pass_a_strict_test():
-    order, key, now = Order(), Key(), datetime.now(UTC)
-    hint = tuple[Order, list[Key], list[float], int, list[datetime], Row, Mixed, odeon.Ref[Scripted]]
-    async with TestSystem(strict=True) as system:
-        actor = system.named(shop_with(hint | None, transactional=True), 1)
-        numbers = [order.total, float("nan")]
-        await actor.ask(store((order, [key, key], numbers, True, [now, now], Row(y=1, x=2), Mixed(), actor)))
-        with pytest.raises(odeon.Handler, match="undone"):
-            await actor.ask(store("wrong"))
-
-
 class Cents(Order):
     paid = property(lambda self: vars(self)["paid"], lambda self, euros: vars(self).update(paid=euros * 100))
 
 
+@dataclass(unsafe_hash=True)
+class Tag:
+    name: str
+
+
+def with_equal_keys():
+    tags = {Tag("a"), Tag("b")}
+    for tag in tags:
+        tag.name = "c"
+    return tags
+
+
+def reordered():
+    entries = OrderedDict(a=1, b=2)
+    entries.move_to_end("a")
+    return entries
+
+
+BERLIN = ZoneInfo("Europe/Berlin")
+
+
+@pytest.mark.parametrize("state", [{}, {"state": "item"}])
+@pytest.mark.parametrize(
+    ("hint", "value"),
+    [
+        (dict[str, int], Counter("aab")),
+        (dict[str, int], reordered()),
+        (OrderedDict[str, int], reordered()),
+        (dict[str, list[int]], defaultdict(list, a=[1])),
+        (defaultdict[str, list[int]], defaultdict(list, a=[1])),
+        (defaultdict[str, float], defaultdict(int, a=1.5)),
+        (list[dict[str, int]], [{}, defaultdict(int), Counter(), defaultdict(int), defaultdict(None)]),
+        (list[int], (1, 2)),
+        (deque[int], [1]),
+        (bytes, bytearray(b"a")),
+        (dict[int, int], {Level.Low: HTTPStatus.OK}),
+        (set[set[int]], {frozenset({1})}),
+        (set[Key], {Key((1,))}),
+        (dict[list[int], int], {(1, 2): 3}),
+        (dict[odeon.Json, int], {(1,): 1}),
+        (dict[str, Any], {"a": {1: {2: "b"}}, "c": [(1, [2, (3,)]), Counter([4])]}),
+        (datetime, datetime(2020, 6, 1, tzinfo=BERLIN)),
+        (datetime, datetime(2020, 10, 25, 2, 30, tzinfo=BERLIN, fold=1)),
+        (datetime, datetime(2020, 3, 29, 2, 30, tzinfo=BERLIN)),
+        (datetime, datetime(2020, 6, 1, tzinfo=timezone(timedelta(hours=2), "Summer time"))),
+        (list[datetime], [datetime(2020, 1, 1, tzinfo=zone) for zone in (UTC, BERLIN, BERLIN, UTC, BERLIN)]),
+        (datetime, LAST),
+        (datetime, datetime.max.replace(tzinfo=ZoneInfo("America/New_York"))),
+        (Point, Point(1, 2)),
+        (Row, Row(x=1, y=2)),
+        (timedelta, timedelta(1, 2, 3)),
+    ],
+)
+async def test_a_value_is_loaded_with_its_classes_and_zones(system, hint, value, state):
+    actor = system.named(shop_with(hint, value, **state) if state else shop_with(hint | None), 1)
+    await actor.ask(store(value))
+    assert repr(await reloaded(system, actor)) == repr(value)
+
+
+async def test_ordinary_values_are_loaded_equal(system):
+    order, key, now = Order(), Key(), datetime.now(UTC)
+    hint = tuple[Order, list[Key], list[float], list[int], list[datetime], Row, Mixed, odeon.Ref[Scripted]]
+    actor = system.named(shop_with(hint | None), 1)
+    numbers = [order.total, numpy.float64(0.1), numpy.float32(0.1)]
+    value = (order, [key, key], numbers, [True, numpy.int64(2)], [now, now], Row(y=1, x=2), Mixed(), actor)
+    await actor.ask(store(value))
+    assert await reloaded(system, actor) == value
+
+
+@pytest.mark.parametrize(
+    ("hint", "value", "places"),
+    [
+        (tuple[Order, list[Order]], (order := Order(), [Order(), order]), lambda item: (item[0], item[1][1])),
+        (list[list[int]], [[0]] * 2, lambda item: item),
+        (dict[str, set[int]], dict.fromkeys("ab", {1} - {2}), lambda item: item.values()),
+        (tuple[list[int], odeon.Json], (items := [1], {"a": items}), lambda item: (item[0], item[1]["a"])),
+        (list[Order | Key], [Key(items), Key(items)], lambda item: (item[0].parts, item[1].parts)),
+    ],
+)
+async def test_one_object_in_two_places_stays_one_object(system, hint, value, places):
+    actor = system.named(shop_with(hint | None), 1)
+    await actor.ask(store(value))
+    loaded = await reloaded(system, actor)
+    one, other = places(loaded)
+    assert loaded == value and one is other
+
+
+class Till(Scripted, name="till", durable="always", transactional=True):
+    orders: list[Order] = []
+    current: Order | None = None
+    sold: dict[str, int] = defaultdict(int)
+    opened: datetime = datetime(2020, 1, 1, tzinfo=UTC)
+
+
+def open_order(till):
+    till.orders += [Order(), Order()]
+    till.current = till.orders[1]
+    till.opened = datetime(2020, 6, 1, tzinfo=BERLIN)
+
+
+def pay(till):
+    till.current.paid += 1
+    till.sold["tea"] += 1
+    return [[order.paid for order in till.orders], till.sold["tea"], till.opened.isoformat()]
+
+
+async def test_an_undo_and_a_restart_keep_the_objects_of_several_fields(system):
+    till = system.named(Till, 1)
+    await till.ask(call(open_order))
+    with pytest.raises(odeon.Handler):
+        await till.ask(call(lambda till: (pay(till), 1 / 0)))
+    assert await till.ask(call(pay)) == [[0, 1], 1, "2020-06-01T00:00:00+02:00"]
+    await system.crash(till)
+    assert await till.ask(call(pay)) == [[0, 2], 2, "2020-06-01T00:00:00+02:00"]
+
+
+@dataclass
+class LargerOrder:
+    table: int = 0
+    lines: list[str] = field(default_factory=list)
+    paid: int = 0
+
+
+class Reordered(Scripted, name="till", durable="always"):
+    tips: list[int] = ()
+    current: LargerOrder | None = None
+    all: Annotated[list[LargerOrder], odeon.Was("orders")] = []
+
+
+@dataclass
+class OldTill:
+    notes: list[str]
+    orders: list[Order]
+    current: Order | None
+    sold: dict[str, int]
+    opened: datetime
+
+
+class Upgraded(Till, name="till"):
+    total: int = 0
+
+    @odeon.upgrades
+    def from_old(self, old: OldTill):
+        self.total = 7
+
+
+async def test_other_versions_keep_the_objects(tmp_path):
+    async def run(version, script):
+        async with odeon.local(states=tmp_path) as system:
+            return await system.named(version, 1).ask(call(script))
+
+    await run(Till, open_order)
+    assert await run(Reordered, lambda till: [till.current is till.all[1], till.tips == ()]) == [True, True]
+    # That version has carried the fields which it lacks.
+    assert await run(Till, pay) == [[0, 1], 1, "2020-06-01T00:00:00+02:00"]
+
+
+async def test_an_upgrade_keeps_one_object_in_two_fields(tmp_path):
+    for version, script in [(Till, open_order), (Upgraded, lambda till: [till.total, *pay(till)])]:
+        async with odeon.local(states=tmp_path) as system:
+            result = await system.named(version, 1).ask(call(script))
+    assert result == [7, [0, 1], 1, "2020-06-01T00:00:00+02:00"]
+
+
+async def test_many_zoned_times_take_no_more_room(system):
+    actor = system.named(shop_with(list[datetime], []), 1)
+    times = [datetime(2020, 1, 1, tzinfo=BERLIN)] * 150_000
+    await actor.ask(store(times))
+    assert (await reloaded(system, actor))[-1].tzinfo is BERLIN
+
+
 @pytest.mark.parametrize(
     ("hint", "value", "text"),
     [
-        (dict[str, int], Counter(), "Shop.item: a value of the type `Counter`"),
-        (int, 0.5, "cannot be saved: Shop.item"),
-        (Cents, Cents(1), "Shop.item: it is loaded as another value"),
+        (Mixed, having(Mixed(), version=2), ": `version` is not a field of Mixed"),
+        (Undecorated, Undecorated(), ": `tags` is not a field of Undecorated"),
+        (Compact, having(Compact(), version=2), ": `version` is not a field"),
+        (list[Order | Key], [Key(), having(Order(), _tip=1)], "[1]: `_tip` is not a field"),
+        (dict[str, int], defaultdict(lambda: 1), ": the `default_factory` of this `defaultdict` cannot be saved"),
+        (float, Decimal("0.5"), ": a value of the type `Decimal` would be loaded as `float`"),
+        (Decimal, Price("1.5"), ": a value of the type `Price`"),
+        (int, enum.IntEnum("Local", ["A"]).A, ": a value of the type `Local`"),
+        (float, 2**53 + 1, ": 9007199254740993 would be loaded as 9007199254740992.0"),
+        (float, numpy.int64(2**53 + 1), ": np.int64(9007199254740993) would be loaded as"),
+        (odeon.f32, 0.1, ": 0.1 would be loaded as 0.10000000149011612"),
+        (odeon.Json, {1: "a", "1": "b"}, ": two keys of free-form JSON both become '1'"),
+        (odeon.Json, [{1: "a", "b": "c"}], ": a key of the type `int`"),
+        (odeon.Json, functools.reduce(lambda inner, _: [inner], range(850), []), ": JSON can be nested at most"),
+        (datetime, datetime(2020, 6, 1, tzinfo=Seasonal()), ": its time zone"),
+        (odeon.ZonedDateTime, datetime(2020, 6, 1, tzinfo=Seasonal()), ": its time zone"),
+        (Failure, Failure(1), ": Failure derives from a built-in class"),
+        (Cents, Cents(1), ": it would be loaded as another value"),
+        (set[Tag], with_equal_keys(), ": it would be loaded as another value"),
+        (tuple[list[float], list[int]], (items, items), ": it would be loaded as another value"),
     ],
 )
-async def test_a_test_system_compares_after_every_message_without_a_save(hint, value, text):
-    async def run(**options):
-        async with TestSystem(**options) as system:
-            actor = system.named(shop_with(hint | None, durable=True, within="1h"), 1)
-            await actor.ask(store(value))
-            await actor.ask(store(None))
-
-    with pytest.warns(UserWarning, match=text):
-        await run()
-    with pytest.raises(AssertionError, match=text):
-        await run(strict=True)
+async def test_a_value_that_would_change_fails_its_message(system, hint, value, text):
+    actor = system.named(shop_with(hint | None), 1)
+    with pytest.raises(odeon.Error) as failure:
+        await actor.ask(store(value))
+    assert f"Shop.item{text}" in str(failure.value)
+    assert await actor.ask(call(lambda actor: actor.item)) is None
+    assert await reloaded(system, actor) is None
 
 
-WORKER = """
-import collections, odeon
-
-class Count(odeon.Message[None]): ...
-
-class Shop(odeon.Actor, name="shop", durable="always"):
-    sold: dict[str, int] = {}
-
-    def count(self, _: Count):
-        self.sold = collections.Counter()
-
-odeon.run(Shop, processes=1)
-"""
+async def test_an_undeclared_attribute_fails_its_message_and_is_removed(system):
+    actor = system.named(shop_with(int, 0), 1)
+    with pytest.raises(odeon.Error, match="Shop: the attribute `total` is not declared"):
+        await actor.ask(store(1, "total"))
+    assert not await actor.ask(call(lambda actor: hasattr(actor, "total")))
+    await actor.ask(store(1, "_cache"))
 
 
-def test_the_log_and_the_doctor_name_the_field_once(tmp_path):
-    (tmp_path / "app.py").write_text(WORKER)
-    with dev_cluster(f"{sys.executable} {tmp_path / 'app.py'}") as cluster:
-        for key in (1, 2):
-            cluster.odeon("ask", f"shop/{key}", "Count")
-        (line,) = until(lambda: [line for line in cluster.run("doctor").stdout.splitlines() if "Shop.sold" in line])
-        assert line.startswith("LOOK") and "shop/1" in line
-        assert until(lambda: cluster.log().count("Shop.sold")) == 1
+async def test_an_actor_with_one_saved_attribute_can_have_any_others(system):
+    await system.named(shop_with(int, 0, state="item"), 1).ask(store(1, "cache"))
+
+
+async def test_an_actor_that_saves_nothing_cannot_change_its_data(system):
+    class Look(odeon.Message[None]): ...
+
+    class Shop(odeon.Actor, name="shop", durable="always", transactional=True):
+        _n: int = 0
+
+        def look(self, _: Look):
+            self._lock = threading.Lock()
+
+        def note(self, _: Note):
+            self._n += 1
+
+    shop = system.named(Shop, 1)
+    await shop.ask(Look())
+    with pytest.raises(odeon.Error, match="Shop: `_n` has changed, but would not be saved"):
+        await shop.ask(Note(""))
+    await shop.ask(Look())
+
+
+async def test_a_saved_property_needs_a_setter(system):
+    with pytest.raises(TypeError, match=r"Shop\.item is a property without a setter"):
+        await system.named(shop_with(int, property(lambda _: 1)), 1).ask(NOTES)
+
+
+@pytest.mark.parametrize(
+    ("hint", "value", "text"),
+    [
+        (Order, having(Order(), author="ann"), "`author` is not a field"),
+        (dict[str, int], Counter(), "`Counter` in a row would be read as `dict`"),
+        (datetime, datetime(2020, 6, 1, tzinfo=BERLIN), "Use the type hint `odeon.ZonedDateTime`"),
+        (odeon.Json, {1: 2}, "integer keys"),
+        (list[list[int]], [[0]] * 2, "the same `list` object twice"),
+    ],
+)
+async def test_a_row_that_would_change_is_not_inserted(system, hint, value, text):
+    actor = system.named(shop_with(odeon.Table[int, hint], odeon.Table()), 1)
+    with pytest.raises(odeon.Handler, match=rf"a row of Shop\.item: .*{text}|a row of Shop\.item\[1\]: .*{text}"):
+        await actor.ask(call(lambda actor: actor.item.insert(1, value)))
+    assert await actor.ask(awaiting(lambda actor: actor.item.count())) == 0

@@ -136,7 +136,7 @@ def test_a_wrong_value_is_refused_with_its_path(hint, value, error, text):
         int | Any,
         Literal[1, "a"],
         re.RegexFlag,
-        defaultdict[str, int],
+        defaultdict[str, UUID],
         "Missing",
     ],
 )

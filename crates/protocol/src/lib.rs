@@ -22,7 +22,6 @@
 //! | [`peer`] | messages between agents |
 //! | [`state`] | the persisted states of named actors |
 //! | [`table`] | the stored form of tables: keys, pages and roots |
-//! | [`warnings`] | the fields of states that will not survive a restart |
 //! | [`workflow`] | the reminders, deliveries and idempotency keys that are saved with a state |
 //! | [`shape`] | the schemas of messages and states, and how two versions differ |
 //! | [`deployment`], [`rollout`] | builds and versions, and the terms, plans and history of rollouts |
@@ -83,7 +82,6 @@ pub mod table;
 pub mod time;
 pub mod topic;
 pub mod trace;
-pub mod warnings;
 pub mod workflow;
 
 pub use address::{Address, Direct, ParseAddressError};

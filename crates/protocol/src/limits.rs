@@ -355,12 +355,6 @@ pub const PROBLEMS_PER_KIND_MAX: usize = 20;
 pub const PAGE_ENTRIES_MAX: usize = 10_000;
 /// The pairs of actor type and message for which an agent keeps figures. Further pairs are counted together.
 pub const HANDLER_SERIES_MAX: usize = 500;
-/// The warnings about fields of states that one worker reports, and that `odeon doctor` lists.
-pub const STATE_WARNINGS_MAX: usize = 128;
-/// Those of them that can be about one actor type.
-pub const STATE_WARNINGS_PER_TYPE_MAX: usize = 32;
-/// Each string of such a warning.
-pub const STATE_WARNING_BYTES_MAX: usize = 512;
 
 /// An outbox is full with this many deliveries, or with [`OUTBOX_BYTES`] of messages. The actor then takes no messages that could add more.
 pub const OUTBOX_DELIVERIES: usize = 512;

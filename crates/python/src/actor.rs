@@ -14,8 +14,8 @@ use crate::{
     reference::Ref,
 };
 use odeon::dynamic::{
-    self, ActorContext, DynamicMessage, Event, Failure, Instance, Progress, RawTable, Restore, ReturnedMessage, Scope,
-    TracedFailure,
+    self, ActorContext, DynamicMessage, Event, Failure, FieldValue, Instance, Progress, RawTable, Restore,
+    ReturnedMessage, Scope, TracedFailure,
 };
 use parking_lot::Mutex;
 use pyo3::{IntoPyObjectExt, exceptions::PyTypeError, intern, prelude::*, types::PyString};
@@ -148,15 +148,15 @@ impl Instance for PythonInstance {
         attached(|py| self.on_event(py, event, scope)).unwrap_or_else(|text| Progress::Done(Err(Failure::Error(text))))
     }
 
-    fn write_state(&self) -> Result<Vec<Vec<u8>>, String> {
+    fn write_state(&self) -> Result<Vec<FieldValue>, String> {
         let state = self.state()?;
         attached(|py| state.write(self.actor.bind(py)))
     }
 
-    fn load_state(&self, bytes: &[u8], upgrade: Option<usize>) -> Result<(), String> {
+    fn load_state(&self, bytes: &[u8], notes: &[&[u8]], upgrade: Option<usize>) -> Result<(), String> {
         let state = self.state()?;
         attached(|py| {
-            let value = state.codec_of(upgrade).decode(py, bytes, Some(&self.connection))?;
+            let value = state.codec_of(upgrade).load(py, bytes, notes, Some(&self.connection))?;
             self.run.call1(py, (&state.load, &self.actor, value, upgrade)).map(drop)
         })
     }

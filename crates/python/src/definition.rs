@@ -3,7 +3,6 @@
 use crate::{
     actor::{Class, Handler, PythonInstance},
     codec::Codec,
-    context::Context,
     errors::Seconds,
     table::Table,
 };
@@ -131,7 +130,6 @@ pub(crate) struct State {
     pub(crate) get: Py<PyAny>,
     pub(crate) load: Py<PyAny>,
     tables: Py<PyAny>,
-    report: Py<PyAny>,
 }
 
 impl State {
@@ -146,13 +144,9 @@ impl State {
         tables.unwrap_or_default().into_iter().map(|table| table.0).collect()
     }
 
-    /// Encodes an actor's state for a save, and reports what that loses.
-    pub(crate) fn write(&self, actor: &Bound<'_, PyAny>) -> PyResult<Vec<Vec<u8>>> {
-        let (fields, losses) = self.codec.save(&self.get.bind(actor.py()).call1((actor,))?)?;
-        if !losses.is_empty() {
-            self.report.call1(actor.py(), (actor, losses))?;
-        }
-        Ok(fields)
+    /// Encodes an actor's state for a save.
+    pub(crate) fn write(&self, actor: &Bound<'_, PyAny>) -> PyResult<Vec<dynamic::FieldValue>> {
+        self.codec.save(&self.get.bind(actor.py()).call1((actor,))?)
     }
 }
 
@@ -185,11 +179,6 @@ impl ActorType {
             factory: Box::new(move |context| PythonInstance::create(class, context)),
         });
         Ok(Self { kind: kind.map_err(PyValueError::new_err)?, args, state: class.state.as_ref() })
-    }
-
-    #[staticmethod]
-    fn warn_of_state(context: &Context, field: String, text: String) -> PyResult<bool> {
-        Ok(context.actor.get()?.warn_of_state(field, text))
     }
 }
 

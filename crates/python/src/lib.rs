@@ -31,7 +31,7 @@ mod _native {
         actor::{Completion, Returned},
         attachment::Attachment,
         attempt::Attempt,
-        codec::{Codec, has_mixed_keys},
+        codec::{Codec, has_mixed_keys, report_sent_values_to},
         context::{Context, Pipe, ReplyTo},
         definition::{ActorType, MessageType},
         fork::after_fork,
@@ -43,6 +43,6 @@ mod _native {
         states::States,
         stream::{Consumer, Producer, StreamType},
         system::System,
-        table::{Rows, Table, TableType},
+        table::{Rows, Table, TableType, Walk},
     };
 }

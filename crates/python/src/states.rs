@@ -4,7 +4,7 @@ use crate::{
     actor::attached, connection::Connection, definition::State, errors::exception, fork::ProcessLocal,
     operation::Operation,
 };
-use odeon::dynamic::{DynamicType, Event, Instance, Progress, RawTable, SavedStates, Scope};
+use odeon::dynamic::{DynamicType, Event, FieldValue, Instance, Progress, RawTable, SavedStates, Scope};
 use pyo3::{IntoPyObjectExt, prelude::*};
 use std::sync::Arc;
 use tokio::sync::Mutex;
@@ -42,13 +42,13 @@ impl Instance for StateCopy {
         unreachable!("a copy has no mailbox")
     }
 
-    fn write_state(&self) -> Result<Vec<Vec<u8>>, String> {
+    fn write_state(&self) -> Result<Vec<FieldValue>, String> {
         attached(|py| self.state.write(self.actor.bind(py)))
     }
 
-    fn load_state(&self, bytes: &[u8], upgrade: Option<usize>) -> Result<(), String> {
+    fn load_state(&self, bytes: &[u8], notes: &[&[u8]], upgrade: Option<usize>) -> Result<(), String> {
         attached(|py| {
-            let value = self.state.codec_of(upgrade).decode(py, bytes, Some(&self.connection))?;
+            let value = self.state.codec_of(upgrade).load(py, bytes, notes, Some(&self.connection))?;
             self.state.load.call1(py, (&self.actor, value, upgrade)).map(drop)
         })
     }

@@ -1,12 +1,7 @@
 //! The native parts of `odeon.Table`.
 
-use crate::{
-    codec::{Codec, Loss},
-    connection::Connection,
-    errors::exception,
-    operation::Operation,
-};
-use odeon::dynamic::{self, DynamicSystem, RawRange, RawTable};
+use crate::{codec::Codec, connection::Connection, errors::exception, operation::Operation};
+use odeon::dynamic::{self, DynamicSystem, RawRange, RawRow, RawTable, RawWalk};
 use pyo3::{IntoPyObjectExt, prelude::*};
 
 #[pyclass(frozen, from_py_object)]
@@ -48,19 +43,18 @@ impl TableType {
         Self { key, row, ty: dynamic::TableType::new(key.ty, row.ty) }
     }
 
-    /// Returns what the stored row lacks, with paths that are relative to it.
-    fn insert(&self, table: &Table, key: &Bound<'_, PyAny>, value: &Bound<'_, PyAny>) -> PyResult<Vec<Loss>> {
-        let (row, losses) = self.row.save_row(value)?;
-        self.ty.change(&table.0, &self.key.encode(key)?, Some(row)).map(|()| losses).map_err(exception)
+    fn insert(&self, table: &Table, key: &Bound<'_, PyAny>, value: &Bound<'_, PyAny>) -> PyResult<()> {
+        let row = self.row.save_row(value)?;
+        self.ty.change(&table.0, &self.key.serialize(key)?, Some(row)).map_err(exception)
     }
 
     fn remove(&self, table: &Table, key: &Bound<'_, PyAny>) -> PyResult<()> {
-        self.ty.change(&table.0, &self.key.encode(key)?, None).map_err(exception)
+        self.ty.change(&table.0, &self.key.serialize(key)?, None).map_err(exception)
     }
 
     fn get(&self, table: Table, key: &Bound<'_, PyAny>, default: Py<PyAny>) -> PyResult<Operation> {
         let this = self.clone();
-        Ok(Operation::converting(None, self.ty.get(table.0, self.key.encode(key)?), move |py, value| {
+        Ok(Operation::converting(None, self.ty.get(table.0, self.key.serialize(key)?), move |py, value| {
             value.map_or(Ok(default), |value| this.decode(py, &value))
         }))
     }
@@ -72,7 +66,7 @@ impl TableType {
         is_reversed: bool,
         limit: Option<usize>,
     ) -> PyResult<Rows> {
-        let [start, end] = bounds.map(|bound| bound.map(|key| self.key.encode(&key)).transpose());
+        let [start, end] = bounds.map(|bound| bound.map(|key| self.key.serialize(&key)).transpose());
         let mut range = self.ty.range(&table.0, start?, end?).map_err(exception)?;
         (range.is_reversed, range.limit) = (is_reversed, limit.unwrap_or(usize::MAX));
         Ok(Rows(self.clone(), range))
@@ -85,6 +79,14 @@ impl TableType {
         let connection = DynamicSystem::current().map(Connection::hosted);
         Ok(self.row.decode(py, value, connection.as_ref())?.unbind())
     }
+
+    fn entries(&self, py: Python<'_>, rows: &[RawRow]) -> PyResult<Py<PyAny>> {
+        let entries = rows.iter().map(|row| {
+            let (key, value) = self.ty.entry(row).map_err(exception)?;
+            Ok((self.key.decode(py, &key, None)?, self.decode(py, &value)?))
+        });
+        entries.collect::<PyResult<Vec<_>>>()?.into_py_any(py)
+    }
 }
 
 #[pyclass(frozen)]
@@ -92,20 +94,36 @@ pub(crate) struct Rows(TableType, RawRange);
 
 #[pymethods]
 impl Rows {
-    /// Reads all rows or the next batch. The result also has the rest of the range.
-    fn read(&self, all: bool) -> Operation {
-        let (of, mut rest) = (self.0.clone(), self.1.clone());
-        let read = async move { Ok((if all { rest.all().await? } else { rest.next_batch().await? }, rest)) };
-        Operation::converting(None, read, move |py, (rows, rest)| {
-            let entries = rows.iter().map(|row| {
-                let (key, value) = of.ty.entry(row).map_err(exception)?;
-                Ok((of.key.decode(py, &key, None)?, of.decode(py, &value)?))
-            });
-            (entries.collect::<PyResult<Vec<_>>>()?, Self(of, rest)).into_py_any(py)
-        })
+    fn all(&self) -> Operation {
+        let of = self.0.clone();
+        Operation::converting(None, self.1.clone().all_current(), move |py, rows| of.entries(py, &rows))
+    }
+
+    fn walk(&self) -> Walk {
+        Walk(self.0.clone(), RawWalk::new(self.1.clone()))
     }
 
     fn count(&self) -> Operation {
         Operation::new(None, self.1.clone().count())
+    }
+}
+
+#[pyclass(frozen)]
+pub(crate) struct Walk(TableType, RawWalk);
+
+#[pymethods]
+impl Walk {
+    /// Reads the next batch. The result also has the rest of the walk.
+    fn read(&self) -> Operation {
+        let of = self.0.clone();
+        let mut rest = self.1.clone();
+        let read = async move { Ok((rest.next_batch().await?, rest)) };
+        Operation::converting(None, read, move |py, (rows, rest)| {
+            (of.entries(py, &rows)?, Self(of, rest)).into_py_any(py)
+        })
+    }
+
+    fn is_current(&self) -> bool {
+        self.1.is_current()
     }
 }

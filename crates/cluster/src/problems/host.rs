@@ -5,7 +5,6 @@ use crate::slow_disks::HUNG;
 use odeon_protocol::{
     api::{Event, HostResources, Problem, ProblemKind, Severity, StuckHandler},
     state::UnsavedStates,
-    warnings::StateWarning,
     workflow::UnixMillis,
 };
 use std::time::Duration;
@@ -108,13 +107,6 @@ pub fn orphaned_pages(actor: &str) -> Problem {
     );
     let remedy = "Finish the import, or restore a backup. The rows are deleted once the actor saves a new state";
     Problem::new(ProblemKind::OrphanedRows, actor, cause, remedy)
-}
-
-/// Describes a field that will not survive a restart.
-#[must_use]
-pub fn state_field(StateWarning { field, actor, text, .. }: &StateWarning) -> Problem {
-    let cause = format!("{field}: {text}. It was first seen in {actor}");
-    Problem::new(ProblemKind::StateField, field, cause, "Correct the class, and deploy it")
 }
 
 /// Describes what a recent build does to stored values.

@@ -15,8 +15,8 @@ def anyio_backend():
 
 @pytest.fixture
 async def system():
-    """Runs actors inside the test. `strict` fails the test if a state would not survive a restart."""
-    async with TestSystem(strict=True) as system:
+    """Runs actors inside the test."""
+    async with TestSystem() as system:
         yield system
 
 

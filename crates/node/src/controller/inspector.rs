@@ -113,8 +113,6 @@ impl Inspector {
             let event = event(EventKind::ActorPanicked, &panic.actor, format!("panicked: {}", panic.error));
             self.event_log.record_once(Event { by: Some(panic.message.clone()), ..event });
         }
-        let warnings = serde_json::from_str(json).unwrap_or_default();
-        self.metrics.activity.lock().add_warnings(process, &warnings);
         let newly_stuck = self.metrics.activity.lock().add(process, report, unix_millis());
         for stuck in newly_stuck {
             self.event_log.record(event(EventKind::HandlerStuck, stuck.actor, stuck.running.to_string()));

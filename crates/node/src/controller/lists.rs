@@ -9,7 +9,6 @@ use odeon_protocol::{
     api::{ActorRow, Page, Status},
     control::{ActorInfo, Refusal},
     peer::{PeerReply, PeerRequest},
-    warnings::WithWarnings,
 };
 use odeon_sys::task::boxed;
 use std::time::Duration;
@@ -76,8 +75,7 @@ impl Controller {
                     unsaved: controller.processes.unsaved(),
                     ..facts
                 };
-                let warnings = controller.parts.metrics.activity.lock().warnings();
-                let facts = serde_json::to_value(WithWarnings { report: facts, warnings });
+                let facts = serde_json::to_value(facts);
                 reply(facts.map_err(|error| Refusal::new(Reason::Failed, error.to_string())));
             },
         );

@@ -6,7 +6,6 @@ use odeon_protocol::{
     activity::{Activity, ActorActivity, HandlerActivity},
     api::{HandlerFailure, Problem, StuckHandler},
     limits::HANDLER_SERIES_MAX,
-    warnings::StateWarnings,
 };
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
@@ -36,7 +35,6 @@ pub(crate) struct HostActivity {
     history: BTreeMap<u64, HandlerActivity>,
     failures: VecDeque<HandlerFailure>,
     stuck: BTreeMap<WorkerId, Vec<StuckHandler>>,
-    warnings: BTreeMap<WorkerId, StateWarnings>,
 }
 
 /// One host's part of the statistics.
@@ -86,25 +84,13 @@ impl HostActivity {
 
     pub(crate) fn forget_worker(&mut self, worker: WorkerId) {
         self.stuck.remove(&worker);
-        self.warnings.remove(&worker);
-    }
-
-    pub(crate) fn add_warnings(&mut self, worker: WorkerId, warnings: &StateWarnings) {
-        self.warnings.entry(worker).or_default().extend(warnings.list());
-    }
-
-    /// Returns the warnings of the running workers.
-    pub(crate) fn warnings(&self) -> StateWarnings {
-        let mut all = StateWarnings::default();
-        all.extend(self.warnings.values().flat_map(StateWarnings::list));
-        all
     }
 
     pub(crate) fn stuck(&self) -> impl Iterator<Item = &StuckHandler> {
         self.stuck.values().flatten()
     }
 
-    /// Returns the stuck handlers, the overloaded actors, the failing tables and the warnings of the host with this name.
+    /// Returns the stuck handlers, the overloaded actors and the failing tables of the host with this name.
     pub(crate) fn problems(&self, name: &str, now: u64) -> Vec<Problem> {
         let mut refused = BTreeMap::<&str, u64>::new();
         let recent = self.window.iter().filter(|(at, _)| at.abs_diff(now) < WINDOW_MS);
@@ -115,7 +101,7 @@ impl HostActivity {
         }
         let overloaded = refused.into_iter().map(|(actor, count)| host::overloaded(name, actor, count));
         let stuck = self.stuck().map(|stuck| host::stuck_handler(stuck, now));
-        stuck.chain(overloaded).chain(tables).chain(self.warnings().list().iter().map(host::state_field)).collect()
+        stuck.chain(overloaded).chain(tables).collect()
     }
 
     /// Returns an actor's failures, the newest first.

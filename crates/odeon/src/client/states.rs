@@ -8,9 +8,9 @@ use crate::{
 use odeon_protocol::{
     erase::CollectTree,
     shape::{
-        Postcard, append_field, begin_state,
+        NOTES, Postcard, append_field, begin_state,
         json::{self, BYTES},
-        value_of_field,
+        notes_field, notes_of, value_of_field,
     },
     state::{hex, unhex},
     workflow::{self, WORKFLOW_FIELD, WorkflowRecord},
@@ -52,6 +52,11 @@ pub fn state_to_json(state: &[u8]) -> Result<(Value, Value)> {
         let names = |field: &SavedField| Value::from([std::slice::from_ref(&field.name), &field.aliases].concat());
         shapes.insert(FIELDS.to_owned(), fields.iter().map(names).collect());
     }
+    let notes = |field: &SavedField| Some((field.name.clone(), hex(notes_of(state, &field.name)?).into()));
+    let notes = Map::from_iter(fields.iter().filter_map(notes));
+    if !notes.is_empty() {
+        shapes.insert(NOTES.to_owned(), notes.into());
+    }
     for field in fields {
         let value = json::of_field(&field);
         if !bytes_of(&field.shape, &value).is_ok_and(|bytes| bytes == field.value) {
@@ -84,7 +89,7 @@ pub fn state_from_json(values: &Value, shapes: &Value) -> Result<Vec<u8>> {
     let position = |name: &str| listed.iter().position(|names| names.first().is_some_and(|first| first == name));
     let mut values = by_stored_name(values, shapes, &listed);
     values.sort_by_key(|(name, _)| position(name).unwrap_or(usize::MAX));
-    for (name, value) in values {
+    for &(name, value) in &values {
         let wrong = |why: FieldError| Error::other(format!("field `{name}`: {why}"));
         let shape =
             shapes.get(name).and_then(Value::as_str).and_then(unhex).ok_or_else(|| wrong(FieldError::NoSchema))?;
@@ -97,6 +102,12 @@ pub fn state_from_json(values: &Value, shapes: &Value) -> Result<Vec<u8>> {
             field.value = bytes_of(&field.shape, value).map_err(wrong)?;
         }
         append_field(&mut state, &field, &field.value);
+    }
+    for (name, _) in values {
+        if let Some(notes) = shapes.get(NOTES).and_then(|notes| notes.get(name)) {
+            let invalid = || Error::other(format!("field `{name}`: its entry in `{NOTES}` is not valid hexadecimal"));
+            append_field(&mut state, &notes_field(name), &notes.as_str().and_then(unhex).ok_or_else(invalid)?);
+        }
     }
     if let Some(record) = shapes.get(WORKFLOW_FIELD) {
         let invalid = || Error::other(format!("`{WORKFLOW_FIELD}` is not valid hexadecimal"));

@@ -1,7 +1,7 @@
 //! The Rust actor that stands for every dynamic one. It passes messages and hooks to an [`Instance`].
 
 use super::{
-    ActorContext, DynamicClass, DynamicMessage, MessageType, ReturnedMessage, Scope, TracedFailure, Value,
+    ActorContext, DynamicClass, DynamicMessage, FieldValue, MessageType, ReturnedMessage, Scope, TracedFailure, Value,
     deferred::OpenReplies,
     scope::{Handover, Turn},
     transaction::Checkpoint,
@@ -24,12 +24,12 @@ pub trait Instance: Send + Sync + 'static {
     fn handle(&self, event: Event, scope: &Scope) -> Progress;
 
     /// Serializes the state of a durable actor: each field of a struct that has any, or else the whole value.
-    fn write_state(&self) -> Result<Vec<Vec<u8>>, String> {
+    fn write_state(&self) -> Result<Vec<FieldValue>, String> {
         Err("the actor has no state".to_owned())
     }
 
-    /// Replaces the state. `upgrade` is the index of the earlier type that the bytes have, if they have one.
-    fn load_state(&self, _bytes: &[u8], _upgrade: Option<usize>) -> Result<(), String> {
+    /// Replaces the state, given the notes of each field. `upgrade` is the index of the earlier type that the bytes have, if they have one.
+    fn load_state(&self, _bytes: &[u8], _notes: &[&[u8]], _upgrade: Option<usize>) -> Result<(), String> {
         Err("the actor has no state".to_owned())
     }
 

@@ -43,7 +43,7 @@ pub use crate::{
     hidden::AsyncHooks,
     live::stream::dynamic::{Consumer, Producer, StreamType},
     system::SavedStates,
-    table::{RawRange, RawTable},
+    table::{RawRange, RawRow, RawTable, RawWalk},
     task::TaskOptions,
     worker::{Attachment, Interpreter},
 };
@@ -59,14 +59,14 @@ pub use message::{DynamicMessage, MessageDefinition, MessageType, ReturnedMessag
 pub use odeon_cluster::workflow::tasks::{AttemptError, ErrorKind};
 pub use odeon_protocol::{
     fast_hash::FastHash,
-    limits::{BODY_BYTES_MAX, STATE_WARNINGS_PER_TYPE_MAX},
+    limits::BODY_BYTES_MAX,
     shape::{Plain, Postcard, TextFormat},
 };
 pub use receiver::Receiver;
 pub use reference::{AskOptions, Reference, TroupeMembers};
 pub(crate) use scope::as_handler;
 pub use scope::{Blocked, Scope, TaskGuard};
-pub use state::StateDefinition;
+pub use state::{FieldValue, StateDefinition};
 pub use system::{CreateOptions, DynamicSystem};
 pub use table::TableType;
 pub use traceback::TracedFailure;

@@ -1,6 +1,6 @@
 //! Saves and loads a dynamic actor, in the same format as a Rust one.
 
-use super::{ActorContext, DynamicActor, DynamicSystem, DynamicType, Instance, ValueType};
+use super::{DynamicActor, DynamicSystem, DynamicType, Instance, ValueType};
 use crate::{
     error::Result,
     shape::ShapeWriter,
@@ -8,7 +8,7 @@ use crate::{
     system::SavedStates,
     table::RawTable,
 };
-use odeon_protocol::{shape::StateSchema, warnings::StateWarning};
+use odeon_protocol::shape::{StateSchema, append_field, notes_field};
 use std::{any::Any, collections::BTreeMap, sync::Arc, time::Duration};
 
 /// The equivalent of a [`Durable`](crate::Durable).
@@ -37,7 +37,8 @@ impl StateDefinition {
         policy.within = self.within.unwrap_or(policy.within);
         for (index, old) in self.upgrade_from.into_iter().enumerate() {
             let apply = move |actor: &mut dyn Any, loading: &Loading<'_>| {
-                instance(actor).load_state(&loading.read_seed(&old.ty, &[])?, Some(index)).map_err(LoadError::Instance)
+                let bytes = loading.read_seed(&old.ty, &[])?;
+                instance(actor).load_state(&bytes, &loading.notes(&[]), Some(index)).map_err(LoadError::Instance)
             };
             durable.add_upgrade(Box::new(|| old.shape()), fields(old), Box::new(apply));
         }
@@ -46,12 +47,21 @@ impl StateDefinition {
     }
 }
 
-impl ActorContext {
-    /// Reports to `odeon doctor` that a field will not survive a restart. Returns whether that is news, which the caller then logs.
-    pub fn warn_of_state(&self, field: String, text: String) -> bool {
-        let head = self.head();
-        let warning = StateWarning { type_name: head.kind.name.to_owned(), field, actor: head.label(), text };
-        head.system.state_warnings.lock().add(warning)
+/// One serialized field of a state.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct FieldValue {
+    /// Postcard of the field's type.
+    pub value: Vec<u8>,
+    /// What the binding needs besides the value to build the same objects again. It is usually empty.
+    pub notes: Vec<u8>,
+}
+
+impl FieldValue {
+    /// Returns the bytes of the whole state, and the notes of each field.
+    #[must_use]
+    pub fn join(fields: &[Self]) -> (Vec<u8>, Vec<&[u8]>) {
+        let values = Vec::from_iter(fields.iter().map(|field| &field.value[..]));
+        (values.concat(), fields.iter().map(|field| &field.notes[..]).collect())
     }
 }
 
@@ -79,17 +89,28 @@ fn instance(actor: &dyn Any) -> &dyn Instance {
     &*actor_ref::<DynamicActor>(actor).instance
 }
 
+/// Returns the values and the notes.
+fn split(fields: Vec<FieldValue>) -> (Vec<Vec<u8>>, Vec<Vec<u8>>) {
+    fields.into_iter().map(|field| (field.value, field.notes)).unzip()
+}
+
 impl StateAccess for DynamicState {
     fn write(&self, actor: &dyn Any, carried: &[SavedField]) -> Result<Vec<u8>> {
-        let values = instance(actor).write_state().map_err(|why| unreadable(self.ty.name, "be serialized", &why))?;
-        Ok(self.layout.write(&values, carried))
+        let fields = instance(actor).write_state().map_err(|why| unreadable(self.ty.name, "be serialized", &why))?;
+        let (values, notes) = split(fields);
+        let mut state = self.layout.write(&values, carried);
+        for (name, notes) in self.layout.names().zip(notes).filter(|(_, notes)| !notes.is_empty()) {
+            append_field(&mut state, &notes_field(name), &notes);
+        }
+        Ok(state)
     }
 
     fn read(&self, actor: &mut dyn Any, loading: &Loading<'_>) -> Result<(), LoadError> {
         // A transaction also undoes a handler that has left a value of the wrong type, and it has every field.
         let missing = if loading.has_every_field() { Ok(Vec::new()) } else { instance(actor).write_state() };
-        let missing = missing.map_err(LoadError::Instance)?;
-        instance(actor).load_state(&loading.read_seed(&self.ty.ty, &missing)?, None).map_err(LoadError::Instance)
+        let (values, notes) = split(missing.map_err(LoadError::Instance)?);
+        let bytes = loading.read_seed(&self.ty.ty, &values)?;
+        instance(actor).load_state(&bytes, &loading.notes(&notes), None).map_err(LoadError::Instance)
     }
 
     fn tables(&self, actor: &dyn Any) -> Vec<RawTable> {

@@ -29,7 +29,7 @@ impl TableType {
     /// Returns the value of a row.
     pub async fn get(&self, table: RawTable, key: Vec<u8>) -> Result<Option<Vec<u8>>> {
         let key = self.format.key(&key)?;
-        table.get(&key).await?.map(|row| self.value(&key, &row)).transpose()
+        table.get_current(&key).await?.map(|row| self.value(&key, &row)).transpose()
     }
 
     /// Selects the rows from `start` and below `end`.

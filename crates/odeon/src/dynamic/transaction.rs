@@ -3,14 +3,14 @@
 //! The state is compared field by field before and after each step of such a task. If the task changes a field that the handler has left
 //! alone so far, the new value becomes the one to go back to. If the handler has already changed it, the two changes cannot be separated.
 
-use super::{Instance, Restore};
+use super::{FieldValue, Instance, Restore};
 use crate::{
     core::wire::caught,
     error::{Error, Result},
 };
 
 /// The serialized fields of a state.
-type Values = Vec<Vec<u8>>;
+type Values = Vec<FieldValue>;
 
 /// The state to which an actor goes back if its running handler fails.
 pub(super) struct Checkpoint {
@@ -70,7 +70,8 @@ impl Checkpoint {
         let has_objects = !self.objects.is_empty();
         self.objects.into_iter().flatten().for_each(|restore| restore());
         if !has_objects || !is_restored() {
-            instance.load_state(&values.concat(), None).map_err(Error::other)?;
+            let (bytes, notes) = FieldValue::join(&values);
+            instance.load_state(&bytes, &notes, None).map_err(Error::other)?;
         }
         Ok(true)
     }
@@ -97,7 +98,8 @@ mod tests {
 
     #[test]
     fn a_tasks_change_is_kept_unless_the_handler_may_have_a_part_in_it() {
-        let state = |fields: [u8; 2]| Vec::from(fields.map(|field| vec![field]));
+        let state =
+            |fields: [u8; 2]| Vec::from(fields.map(|field| FieldValue { value: vec![field], notes: Vec::new() }));
         for (before, after, ran_alone, expected) in [
             ([1, 0], [1, 0], false, Ok([0, 0])),
             ([1, 0], [1, 2], true, Ok([0, 2])),

@@ -35,20 +35,9 @@ impl Link {
     async fn report_figures(&self) {
         let mut ticks = interval(REPORT_INTERVAL);
         ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let mut warnings_sent = 0;
         loop {
             ticks.tick().await;
             self.send_figures();
-            self.send_warnings(&mut warnings_sent);
-        }
-    }
-
-    /// Sends the warnings about states if there are new ones. Their list only grows.
-    fn send_warnings(&self, sent: &mut usize) {
-        let Some(system) = self.system() else { return };
-        let warnings = system.state_warnings.lock();
-        if std::mem::replace(sent, warnings.list().len()) != *sent {
-            self.say(&ToAgent::Activity(json!(*warnings).to_string()));
         }
     }
 

@@ -15,7 +15,7 @@ use crate::{
 use odeon_protocol::{
     Reason,
     deployment::{StateDescription, ValueDetails, ValueRole},
-    shape::{Route, StateSchema, append_field, suspected_renames},
+    shape::{Route, StateSchema, append_field, notes_field, notes_of, pair, suspected_renames},
     table::{StoredTable, TableRoot},
 };
 use serde::de::DeserializeSeed;
@@ -79,6 +79,7 @@ type ApplyUpgrade = Box<dyn Fn(&mut dyn Any, &Loading<'_>) -> Result<(), LoadErr
 /// A saved state, and the type as which it is read.
 pub(crate) struct Loading<'a> {
     schema: &'a StateSchema,
+    state: &'a [u8],
     saved: &'a [SavedField],
     parsed: &'a [ShapeField],
     route: Route,
@@ -87,6 +88,19 @@ pub(crate) struct Loading<'a> {
 impl Loading<'_> {
     pub(crate) fn has_every_field(&self) -> bool {
         self.schema.matches(self.parsed, self.route)
+    }
+
+    /// Returns the notes of each field of the reader's type. `missing` holds those for fields that were not saved.
+    pub(crate) fn notes<'a>(&'a self, missing: &'a [Vec<u8>]) -> Vec<&'a [u8]> {
+        let fields = self.schema.fields(self.route);
+        let mut notes = Vec::from_iter(missing.iter().map(Vec::as_slice));
+        notes.resize(fields.len(), &[]);
+        for (saved, own) in self.saved.iter().zip(pair(self.parsed, fields)) {
+            if let Some(own) = own {
+                notes[own] = notes_of(self.state, &saved.name).unwrap_or_default();
+            }
+        }
+        notes
     }
 
     /// Deserializes the state. `missing` holds the values for fields that were not saved.
@@ -274,7 +288,7 @@ impl ErasedDurable {
         let route = caught(|| {
             let mut first_error = None;
             for route in self.schema.routes(&parsed) {
-                let loading = Loading { schema: &self.schema, saved: &saved, parsed: &parsed, route };
+                let loading = Loading { schema: &self.schema, state: bytes, saved: &saved, parsed: &parsed, route };
                 let loaded = match route {
                     Route::Direct => RawTable::in_save(&self.tables(actor), || self.access.read(actor, &loading)),
                     Route::Upgrade(index) => (self.upgrades[index].apply)(actor, &loading),
@@ -298,6 +312,10 @@ impl ErasedDurable {
             .try_for_each(|table| self.check_kept(actor, table, bytes))?;
         self.warn_of_defaults(&parsed, route);
         let mut carried = self.schema.carried(saved, &parsed, route);
+        let notes = |field: &SavedField| {
+            Some(SavedField { value: notes_of(bytes, &field.name)?.to_vec(), ..notes_field(&field.name) })
+        };
+        carried.extend(Vec::from_iter(carried.iter().filter_map(notes)));
         let skipped = self.schema.skipped_marker(&parsed).filter(|_| route == Route::Direct);
         carried.extend(skipped.map(|name| SavedField { name, ..SavedField::default() }));
         Ok(carried)

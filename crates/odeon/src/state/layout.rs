@@ -43,6 +43,11 @@ impl StateLayout {
         Self { fields: fields.into_iter().map(saved).collect(), opaque }
     }
 
+    /// Returns the name under which each field is saved.
+    pub(crate) fn names(&self) -> impl Iterator<Item = &str> {
+        self.fields.iter().map(|field| field.name.as_str())
+    }
+
     /// Returns the value of each field.
     pub(super) fn split<S: Schema>(&self, state: &S) -> Result<Vec<Vec<u8>>, Unsavable> {
         let mut splitter = FieldSplitter::default();

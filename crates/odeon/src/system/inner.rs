@@ -27,7 +27,6 @@ use crate::{
 use odeon_protocol::{
     Boot, Direct, NodeId, Serial,
     control::{Value, Welcome},
-    warnings::StateWarnings,
 };
 use parking_lot::{Mutex, RwLock};
 use std::{
@@ -151,7 +150,6 @@ pub(crate) struct SystemInner {
     /// The average latency of the recent saves.
     pub(crate) commit_nanos: AtomicU64,
     pub(crate) unsaved: UnsavedActors,
-    pub(crate) state_warnings: Mutex<StateWarnings>,
     types: RwLock<HashMap<&'static str, &'static ActorType>>,
     /// The fingerprints of the reply types of the known actor types.
     replied: RwLock<HashMap<TypeId, u64>>,
@@ -269,7 +267,6 @@ impl SystemInner {
             tables: TableResources::default(),
             commit_nanos: AtomicU64::new(0),
             unsaved: UnsavedActors::default(),
-            state_warnings: Mutex::default(),
             types: RwLock::default(),
             replied: RwLock::default(),
             backend: OnceLock::new(),

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `key`, `rows` | the types of keys, and the reading of ranges |
 //! | `raw`, `format` | the parts that do not depend on Rust types, which Python shares |
+//! | `walk` | reads a range while the table changes, which only Python can do |
 //! | `pages`, `cache` | the running actor's access to its pages |
 //! | `actor` | flushes the tables of one actor, and slows it down while they are behind |
 
@@ -14,13 +15,15 @@ mod key;
 mod pages;
 mod raw;
 mod rows;
+mod walk;
 
 pub(crate) use actor::ActorTables;
 pub(crate) use format::{TableFormat, fingerprint};
 pub use key::TableKey;
 pub(crate) use pages::{ActorPages, TableResources};
-pub use raw::{RawRange, RawTable};
+pub use raw::{RawRange, RawRow, RawTable};
 pub use rows::Rows;
+pub use walk::RawWalk;
 
 use crate::{
     core::wire,
@@ -130,6 +133,18 @@ impl<K: TableKey + Schema, V: Schema + 'static> Table<K, V> {
     }
 
     /// Selects the rows in a range of keys. Await the result to get them all, or call [`Rows::next`].
+    ///
+    /// The rows borrow the table, so it cannot change while they are read:
+    ///
+    /// ```compile_fail,E0502
+    /// async fn thin_out(table: &mut odeon::Table<u64, u64>) -> odeon::Result {
+    ///     let mut rows = table.range(..);
+    ///     while let Some((key, _)) = rows.next().await? {
+    ///         table.remove(&(key + 1));
+    ///     }
+    ///     Ok(())
+    /// }
+    /// ```
     pub fn range(&self, keys: impl RangeBounds<K>) -> Rows<'_, K, V> {
         Rows::new(self, self.raw.range(self.encode_range(&keys)))
     }

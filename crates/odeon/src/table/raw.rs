@@ -32,6 +32,9 @@ pub(super) struct TableCell {
     is_copy: bool,
 }
 
+/// The key and the value of a row.
+pub type RawRow = (Key, Row);
+
 fn failed(error: impl Into<TableError>) -> Error {
     Refusal::from(error.into()).into()
 }
@@ -57,6 +60,10 @@ impl RawTable {
     /// Lets the runtime change the root of a table that no handler can reach.
     pub(crate) fn with_root<T>(&self, change: impl FnOnce(&mut TableRoot) -> T) -> T {
         change(Arc::make_mut(&mut self.lock().root))
+    }
+
+    pub(super) fn root(&self) -> Arc<TableRoot> {
+        self.lock().root.clone()
     }
 
     /// Serializes the root.
@@ -141,27 +148,45 @@ impl RawTable {
         RawRange { table: self.clone(), keys, is_reversed: false, limit: usize::MAX }
     }
 
-    /// Repeats a read whose pages were replaced. That can only happen to a Python task, because it runs between handlers too (TB-5).
     fn read<Q: Send + Sync + 'static, T: 'static>(&self, query: Q, read: Read<Q, T>) -> BoxFuture<'static, Result<T>> {
-        let (table, pages) = (self.clone(), ActorPages::current());
+        let read = self.read_from(None, query, read);
+        Box::pin(async move { Ok(read.await?.0) })
+    }
+
+    /// Reads from an earlier root or else from the current one, and also returns the root that was used.
+    ///
+    /// A read whose pages were replaced is repeated. That can only happen to a Python task, because it runs between handlers too (TB-5).
+    fn read_from<Q: Send + Sync + 'static, T: 'static>(
+        &self,
+        mut earlier: Option<Arc<TableRoot>>,
+        query: Q,
+        read: Read<Q, T>,
+    ) -> BoxFuture<'static, Result<(T, Arc<TableRoot>)>> {
+        let table = self.clone();
+        let pages = ActorPages::current();
         Box::pin(async move {
             if table.lock().is_copy {
                 return Err(not_the_owner().into());
             }
             for _ in 0..TABLE_READ_ATTEMPTS {
-                let root = table.lock().root.clone();
-                match read(&pages, &root, &query).await {
+                let root = earlier.take().unwrap_or_else(|| table.root());
+                let result = read(&pages, &root, &query).await;
+                match result {
                     Err(TableError::Damaged(_)) if table.lock().root.tree != root.tree => {}
                     Err(error @ TableError::Damaged(_)) => {
                         current::with_head(|head| head.system.activity.table_failed(head, &error.to_string()));
                         return Err(failed(error));
                     }
-                    result => return result.map_err(failed),
+                    result => return Ok((result.map_err(failed)?, root)),
                 }
             }
-            Err(Error::new(Reason::Deadline, "a table changes faster than a task can read it. Read it in a handler"))
+            Err(changes_too_fast())
         })
     }
+}
+
+pub(super) fn changes_too_fast() -> Error {
+    Error::new(Reason::Deadline, "a table changes faster than a task can read it. Read it in a handler")
 }
 
 type Read<Q, T> = for<'a> fn(&'a ActorPages, &'a TableRoot, &'a Q) -> BoxFuture<'a, Result<T, TableError>>;
@@ -169,8 +194,8 @@ type Read<Q, T> = for<'a> fn(&'a ActorPages, &'a TableRoot, &'a Q) -> BoxFuture<
 /// The rows of a range that have not been read yet.
 #[derive(Clone, Debug)]
 pub struct RawRange {
-    table: RawTable,
-    keys: KeyRange,
+    pub(super) table: RawTable,
+    pub(super) keys: KeyRange,
     /// Whether the greatest key comes first.
     pub is_reversed: bool,
     /// How many more rows are wanted.
@@ -180,14 +205,24 @@ pub struct RawRange {
 impl RawRange {
     /// Returns the next rows, and none at the end.
     pub async fn next_batch(&mut self) -> Result<Vec<(Key, Row)>> {
+        Ok(self.next_batch_from(None).await?.0)
+    }
+
+    /// Does the same from an earlier root while its pages exist, and also returns the root that was used.
+    pub(super) async fn next_batch_from(
+        &mut self,
+        earlier: Option<Arc<TableRoot>>,
+    ) -> Result<(Vec<RawRow>, Arc<TableRoot>)> {
         let order = if self.is_reversed { Order::Descending } else { Order::Ascending };
-        let read = self.table.read((self.keys.clone(), order, self.limit), |pages, root, (keys, order, limit)| {
+        let query = (self.keys.clone(), order, self.limit);
+        let read = self.table.read_from(earlier, query, |pages, root, (keys, order, limit)| {
             let mut rest = keys.clone();
             Box::pin(async move { Ok((table::read_batch(pages, root, &mut rest, *order, *limit).await?, rest)) })
         });
-        let (rows, rest) = read.await?;
-        (self.keys, self.limit) = (rest, self.limit - rows.len());
-        Ok(rows)
+        let ((rows, rest), root) = read.await?;
+        self.keys = rest;
+        self.limit -= rows.len();
+        Ok((rows, root))
     }
 
     /// Returns all remaining rows.

@@ -99,8 +99,6 @@ pub enum ProblemKind {
     Overloaded,
     /// A state is close to its size limit.
     LargeState,
-    /// A field will not survive a restart.
-    StateField,
     /// A recent build resets or drops stored values.
     SchemaChange,
     /// A kind of a later release.

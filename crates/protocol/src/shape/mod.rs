@@ -36,7 +36,10 @@ pub use formats::TextFormat;
 pub use names::pair;
 pub use read::{Postcard, Unfit, next, unfit};
 pub use renames::{SuspectedRename, suspected_renames};
-pub use saved::{SavedField, SavedStateError, append_field, begin_state, read_fields, value_of_field, without_field};
+pub use saved::{
+    NOTES, SavedField, SavedStateError, append_field, begin_state, notes_field, notes_of, read_fields, value_of_field,
+    without_field,
+};
 pub(crate) use saved::{append_parts, raw_fields};
 pub use state::{CONVERTED, Route, StateSchema};
 pub use tree::{FieldDefault, Plain, Shape, ShapeField, tag};

@@ -8,7 +8,7 @@
 //!
 //! A state without named fields, such as an enum, is one field with an empty name. The writer's own fields come first, and then those
 //! that it carries for other versions. The aliases of a field are a reserved field without a value, as in a shape. Another reserved
-//! field holds the actor's [workflow data](crate::workflow).
+//! field holds the actor's [workflow data](crate::workflow), and each field may have a reserved field with its [notes](NOTES).
 
 use super::{
     Plain, Shape, ShapeField,
@@ -18,6 +18,10 @@ use crate::workflow::{OVERFLOW_FIELD, WORKFLOW_FIELD};
 
 /// The only version so far.
 const VERSION: u8 = 1;
+
+/// Begins the name of the reserved field with the notes of another field. They hold what Python needs besides the value to build the same
+/// objects again, such as a time zone. Only Python reads them.
+pub const NOTES: &str = "#objects";
 
 /// A field as it is saved.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -99,6 +103,18 @@ pub fn value_of_field<'a>(state: &'a [u8], wanted: &str) -> Option<&'a [u8]> {
     raw_fields(state).find(|[name, ..]| *name == wanted.as_bytes()).map(|[.., value]| value)
 }
 
+/// Returns the reserved field for the notes of a field, without its value.
+#[must_use]
+pub fn notes_field(field: &str) -> SavedField {
+    SavedField { name: format!("{NOTES} {field}"), shape: vec![Plain::Unit as u8], ..SavedField::default() }
+}
+
+/// Returns the notes of a field, if it has any.
+#[must_use]
+pub fn notes_of<'a>(state: &'a [u8], field: &str) -> Option<&'a [u8]> {
+    value_of_field(state, &notes_field(field).name)
+}
+
 /// Returns a copy of a state that lacks one field.
 #[must_use]
 pub fn without_field(state: &[u8], unwanted: &str) -> Vec<u8> {
@@ -109,7 +125,7 @@ pub fn without_field(state: &[u8], unwanted: &str) -> Vec<u8> {
     copy
 }
 
-/// Reads the fields of a state, apart from its workflow data.
+/// Reads the fields of a state, apart from its workflow data and notes.
 ///
 /// # Errors
 /// See [`SavedStateError`].
@@ -129,7 +145,7 @@ pub fn read_fields(bytes: &[u8]) -> Result<Vec<SavedField>, SavedStateError> {
                     field.aliases = aliases;
                 }
             }
-            None if name == WORKFLOW_FIELD || name == OVERFLOW_FIELD => {}
+            None if name == WORKFLOW_FIELD || name == OVERFLOW_FIELD || name.starts_with(NOTES) => {}
             None => fields.push(SavedField {
                 name: name.into(),
                 aliases: Vec::new(),

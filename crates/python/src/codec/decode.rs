@@ -2,7 +2,8 @@
 
 use super::{
     exit_cause,
-    node::{Node, Record},
+    node::{Kind, Node, Record},
+    restore::Restorer,
 };
 use crate::{connection::Connection, reference::Ref};
 use odeon::dynamic::{BODY_BYTES_MAX, Plain, Postcard};
@@ -19,6 +20,8 @@ pub(super) struct Decoder<'a, 'py> {
     pub(super) py: Python<'py>,
     pub(super) from: Postcard<'a>,
     pub(super) connection: Option<&'a Arc<Connection>>,
+    /// It is set for a state that has notes.
+    pub(super) restorer: Option<Restorer<'py>>,
 }
 
 impl<'a, 'py> Decoder<'a, 'py> {
@@ -50,37 +53,46 @@ impl<'a, 'py> Decoder<'a, 'py> {
         variants.get(self.next::<usize>()?).ok_or_else(|| PyValueError::new_err("unknown variant"))
     }
 
+    #[inline]
     fn value(&mut self, node: &Node) -> PyResult<Bound<'py, PyAny>> {
+        let value = self.read(node)?;
+        match &mut self.restorer {
+            Some(restorer) => restorer.finish(node, value),
+            None => Ok(value),
+        }
+    }
+
+    fn read(&mut self, node: &Node) -> PyResult<Bound<'py, PyAny>> {
         let py = self.py;
-        match node {
-            Node::Plain(plain) => self.plain(*plain),
-            Node::Bytes => self.object::<&[u8]>(),
-            Node::Reference => Ref::new(self.connection, self.next()?).into_bound_py_any(py),
-            Node::ExitCause => exit_cause(&self.next()?).into_bound_py_any(py),
-            Node::Option(inner) => self.next::<bool>()?.then(|| self.value(inner)).transpose()?.into_bound_py_any(py),
-            Node::Omittable(inner, absent) => match self.next()? {
+        match &node.kind {
+            Kind::Plain(plain) => self.plain(*plain),
+            Kind::Bytes => self.object::<&[u8]>(),
+            Kind::Reference => Ref::new(self.connection, self.next()?).into_bound_py_any(py),
+            Kind::ExitCause => exit_cause(&self.next()?).into_bound_py_any(py),
+            Kind::Option(inner) => self.next::<bool>()?.then(|| self.value(inner)).transpose()?.into_bound_py_any(py),
+            Kind::Omittable(inner, absent) => match self.next()? {
                 true => self.value(inner),
                 false => Ok(absent.bind(py).clone()),
             },
-            Node::Untagged { variants, .. } => self.variant(variants).and_then(|variant| self.value(variant)),
-            Node::List(item) | Node::Set(item) => {
+            Kind::Untagged { variants, .. } => self.variant(variants).and_then(|variant| self.value(variant)),
+            Kind::List(item) | Kind::Set(item) => {
                 let list = PyList::empty(py);
                 (0..self.length()?).try_for_each(|_| list.append(self.value(item)?))?;
                 Ok(list.into_any())
             }
-            Node::Map(entry) => {
+            Kind::Map(entry) => {
                 let dict = PyDict::new(py);
                 (0..self.length()?).try_for_each(|_| dict.set_item(self.value(&entry.0)?, self.value(&entry.1)?))?;
                 Ok(dict.into_any())
             }
-            Node::Tuple(items) => {
+            Kind::Tuple(items) => {
                 let items = items.iter().map(|item| self.value(item)).collect::<PyResult<Vec<_>>>()?;
                 Ok(PyTuple::new(py, items)?.into_any())
             }
-            Node::Record(record) => self.record(record),
-            Node::Choice(choices) => Ok(self.variant(choices)?.bind(py).clone()),
-            Node::Union(records) => self.variant(records).and_then(|record| self.record(record)),
-            Node::Converted { inner, restore, .. } => restore.bind(py).call1((self.value(inner)?,)),
+            Kind::Record(record) => self.record(record),
+            Kind::Choice(choices) => Ok(self.variant(choices)?.bind(py).clone()),
+            Kind::Union(records) => self.variant(records).and_then(|record| self.record(record)),
+            Kind::Converted { inner, restore, .. } => restore.bind(py).call1((self.read(inner)?,)),
         }
     }
 

@@ -1,6 +1,6 @@
 //! Writes a Python object as postcard, and checks that it matches its type hint.
 
-use super::node::{Node, Record};
+use super::node::{Kind, Node, Record};
 use crate::reference::Ref;
 use odeon::dynamic::{Plain, put};
 use pyo3::{
@@ -41,17 +41,28 @@ impl From<PyErr> for Box<Misfit> {
     }
 }
 
-/// Looks at each object before it is written.
-pub(super) trait Observer<'a, 'py> {
-    /// Returns whether it also wants to see the object's parts.
-    fn see(&mut self, node: &'a Node, value: &Bound<'py, PyAny>) -> PyResult<bool>;
+/// Looks at each object after it has been written, in the order in which the decoder builds them.
+pub(super) trait Observer<'py> {
+    const IS_ACTIVE: bool;
+
+    fn see(&mut self, node: &Node, value: &Bound<'py, PyAny>) -> PyResult<()>;
 }
 
 /// Messages are not observed.
-impl Observer<'_, '_> for () {
+impl Observer<'_> for () {
+    const IS_ACTIVE: bool = false;
+
     #[inline(always)]
-    fn see(&mut self, _: &Node, _: &Bound<'_, PyAny>) -> PyResult<bool> {
-        Ok(true)
+    fn see(&mut self, _: &Node, _: &Bound<'_, PyAny>) -> PyResult<()> {
+        Ok(())
+    }
+}
+
+/// Returns a dictionary that iterates in the order of this one. An `OrderedDict` has an order of its own.
+pub(super) fn entries_of<'py>(entries: &Bound<'py, PyDict>) -> PyResult<Bound<'py, PyDict>> {
+    match entries.is_exact_instance_of::<PyDict>() {
+        true => Ok(entries.clone()),
+        false => Ok(entries.py().get_type::<PyDict>().call1((entries,))?.cast_into()?),
     }
 }
 
@@ -59,7 +70,7 @@ pub(super) fn name_of(class: &Bound<'_, PyAny>) -> String {
     class.getattr("__name__").map_or_else(|_| "?".to_owned(), |name| name.to_string())
 }
 
-fn shown(value: &Bound<'_, PyAny>) -> String {
+pub(super) fn shown(value: &Bound<'_, PyAny>) -> String {
     value.repr().map_or_else(|_| "the value".to_owned(), |text| text.to_string().chars().take(60).collect())
 }
 
@@ -75,57 +86,45 @@ fn out_of_range(plain: Plain, value: &Bound<'_, PyAny>) -> Box<Misfit> {
 
 impl Node {
     #[inline]
-    pub(super) fn encode<'a, 'py>(
-        &'a self,
+    pub(super) fn encode<'py>(
+        &self,
         value: &Bound<'py, PyAny>,
         out: &mut Vec<u8>,
-        observer: &mut impl Observer<'a, 'py>,
+        observer: &mut impl Observer<'py>,
     ) -> Encoded {
-        if observer.see(self, value)? { self.write(value, out, observer) } else { self.write(value, out, &mut ()) }
+        self.write(value, out, observer)?;
+        Ok(observer.see(self, value)?)
     }
 
-    fn write<'a, 'py>(
-        &'a self,
-        value: &Bound<'py, PyAny>,
-        out: &mut Vec<u8>,
-        observer: &mut impl Observer<'a, 'py>,
-    ) -> Encoded {
-        match self {
-            Self::Plain(plain) => encode_plain(*plain, value, out)?,
-            Self::Bytes => match (value.cast::<PyBytes>(), value.cast::<PyByteArray>()) {
+    fn write<'py>(&self, value: &Bound<'py, PyAny>, out: &mut Vec<u8>, observer: &mut impl Observer<'py>) -> Encoded {
+        match &self.kind {
+            Kind::Plain(plain) => encode_plain(*plain, value, out)?,
+            Kind::Bytes => match (value.cast::<PyBytes>(), value.cast::<PyByteArray>()) {
                 (Ok(bytes), _) => put_bytes(out, bytes.as_bytes()),
                 (_, Ok(bytes)) => put_bytes(out, &bytes.to_vec()),
                 _ => return Err(expected("bytes", value)),
             },
-            Self::Reference => put(out, &value.cast::<Ref>().map_err(|_| expected("Ref", value))?.get().address),
-            Self::ExitCause => out.extend(value.extract::<Vec<u8>>()?),
-            Self::Option(_) if value.is_none() => out.push(0),
-            Self::Omittable(_, absent) if value.is(absent) => out.push(0),
-            Self::Untagged { variants, choose } => {
+            Kind::Reference => put(out, &value.cast::<Ref>().map_err(|_| expected("Ref", value))?.get().address),
+            Kind::ExitCause => out.extend(value.extract::<Vec<u8>>()?),
+            Kind::Option(_) if value.is_none() => out.push(0),
+            Kind::Omittable(_, absent) if value.is(absent) => out.push(0),
+            Kind::Untagged { variants, choose } => {
                 let index: usize = choose.bind(value.py()).call1((value,))?.extract()?;
                 put(out, &index);
                 variants[index].encode(value, out, observer)?;
             }
-            Self::Option(inner) | Self::Omittable(inner, _) => {
+            Kind::Option(inner) | Kind::Omittable(inner, _) => {
                 out.push(1);
                 inner.encode(value, out, observer)?;
             }
-            Self::List(item) => {
+            Kind::List(item) => {
                 let items = sequence(value, "list")?;
                 put(out, &items.len());
                 encode_items(std::iter::repeat(&**item), &items, out, observer)?;
             }
-            Self::Set(item) => {
-                let mut items = sequence(value, "set")?
-                    .iter()
-                    .map(|one| item.to_bytes(&one, observer))
-                    .collect::<Encoded<Vec<_>>>()?;
-                items.sort_unstable();
-                put(out, &items.len());
-                items.iter().for_each(|bytes| out.extend(bytes));
-            }
-            Self::Map(entry) => encode_map(entry, value, out, observer)?,
-            Self::Tuple(nodes) => {
+            Kind::Set(item) => encode_set(item, value, out, observer)?,
+            Kind::Map(entry) => encode_map(entry, value, out, observer)?,
+            Kind::Tuple(nodes) => {
                 let items = sequence(value, "tuple")?;
                 if items.len() != nodes.len() {
                     return Err(PyTypeError::new_err(format!(
@@ -137,8 +136,8 @@ impl Node {
                 }
                 encode_items(nodes.iter(), &items, out, observer)?;
             }
-            Self::Record(record) => record.each_field(value, |node, field| node.encode(field, out, observer))?,
-            Self::Choice(choices) => {
+            Kind::Record(record) => record.each_field(value, |node, field| node.encode(field, out, observer))?,
+            Kind::Choice(choices) => {
                 let Some(index) = choices.iter().position(|choice| value.eq(choice).unwrap_or(false)) else {
                     let all: Vec<_> = choices.iter().map(|choice| shown(choice.bind(value.py()))).collect();
                     return Err(
@@ -147,7 +146,7 @@ impl Node {
                 };
                 put(out, &index);
             }
-            Self::Union(records) => {
+            Kind::Union(records) => {
                 let Some(index) = records.iter().position(|record| value.get_type().is(&record.class)) else {
                     let all: Vec<_> = records.iter().map(|record| name_of(record.class.bind(value.py()))).collect();
                     return Err(expected(all.join(" | "), value));
@@ -155,41 +154,46 @@ impl Node {
                 put(out, &index);
                 records[index].each_field(value, |node, field| node.encode(field, out, observer))?;
             }
-            Self::Converted { inner, simplify, .. } => {
+            Kind::Converted { inner, simplify, .. } => {
                 inner.write(&simplify.bind(value.py()).call1((value,))?, out, observer)?
             }
         }
         Ok(())
     }
 
-    pub(super) fn to_bytes<'a, 'py>(
-        &'a self,
+    pub(super) fn to_bytes<'py>(
+        &self,
         value: &Bound<'py, PyAny>,
-        observer: &mut impl Observer<'a, 'py>,
+        observer: &mut impl Observer<'py>,
     ) -> Encoded<Vec<u8>> {
         let mut out = Vec::new();
         self.encode(value, &mut out, observer).map(|()| out)
     }
 
     /// Encodes each field of a type that the runtime sees as a struct.
-    pub(super) fn encode_apart<'a, 'py>(
-        &'a self,
+    pub(super) fn encode_apart<'py>(
+        &self,
         value: &Bound<'py, PyAny>,
-        observer: &mut impl Observer<'a, 'py>,
+        observer: &mut impl Observer<'py>,
     ) -> Encoded<Vec<Vec<u8>>> {
+        let fields = self.write_apart(value, observer)?;
         observer.see(self, value)?;
-        match self {
-            Self::Record(record) => {
+        Ok(fields)
+    }
+
+    fn write_apart<'py>(&self, value: &Bound<'py, PyAny>, observer: &mut impl Observer<'py>) -> Encoded<Vec<Vec<u8>>> {
+        match &self.kind {
+            Kind::Record(record) => {
                 let mut fields = Vec::with_capacity(record.fields.len());
                 record
                     .each_field(value, |node, field| node.to_bytes(field, observer).map(|bytes| fields.push(bytes)))?;
                 Ok(fields)
             }
-            Self::Converted { inner, simplify, .. } => {
-                inner.encode_apart(&simplify.bind(value.py()).call1((value,))?, observer)
+            Kind::Converted { inner, simplify, .. } => {
+                inner.write_apart(&simplify.bind(value.py()).call1((value,))?, observer)
             }
             // The seconds and nanoseconds of a time or a duration.
-            Self::Tuple(nodes) => {
+            Kind::Tuple(nodes) => {
                 nodes.iter().zip(sequence(value, "tuple")?).map(|(node, item)| node.to_bytes(&item, observer)).collect()
             }
             _ => Err(expected("a value with fields", value)),
@@ -198,13 +202,13 @@ impl Node {
 }
 
 impl Record {
-    fn each_field<'a, 'py>(
-        &'a self,
+    fn each_field<'py>(
+        &self,
         value: &Bound<'py, PyAny>,
-        mut write: impl FnMut(&'a Node, &Bound<'py, PyAny>) -> Encoded,
+        mut write: impl FnMut(&Node, &Bound<'py, PyAny>) -> Encoded,
     ) -> Encoded {
-        // An instance of a subclass would silently lose its own fields.
-        if !value.get_type().is(&self.class) {
+        // An instance of a subclass would silently lose its own fields. The copy of an actor's state is of the class `blank`.
+        if !value.get_type().is(&self.class) && !value.get_type().is(&self.blank) {
             return Err(expected(name_of(self.class.bind(value.py())), value));
         }
         self.fields.iter().try_for_each(|(name, node)| {
@@ -231,7 +235,7 @@ fn encode_items<'a, 'py>(
     nodes: impl Iterator<Item = &'a Node>,
     items: &Bound<'py, PyTuple>,
     out: &mut Vec<u8>,
-    observer: &mut impl Observer<'a, 'py>,
+    observer: &mut impl Observer<'py>,
 ) -> Encoded {
     for (index, (node, item)) in nodes.zip(items).enumerate() {
         node.encode(&item, out, observer).map_err(|misfit| misfit.within(format_args!("[{index}]")))?;
@@ -239,13 +243,35 @@ fn encode_items<'a, 'py>(
     Ok(())
 }
 
-fn encode_map<'a, 'py>(
-    (keys, values): &'a (Node, Node),
+fn encode_set<'py, O: Observer<'py>>(
+    node: &Node,
     value: &Bound<'py, PyAny>,
     out: &mut Vec<u8>,
-    observer: &mut impl Observer<'a, 'py>,
+    observer: &mut O,
 ) -> Encoded {
-    let entries = value.cast::<PyDict>().map_err(|_| expected("dict", value))?;
+    let with_bytes = |item: Bound<'py, PyAny>| node.to_bytes(&item, &mut ()).map(|bytes| (bytes, item));
+    let mut items = sequence(value, "set")?.iter().map(with_bytes).collect::<Encoded<Vec<_>>>()?;
+    items.sort_unstable_by(|one, other| one.0.cmp(&other.0));
+    put(out, &items.len());
+    for (bytes, item) in &items {
+        if O::IS_ACTIVE && !node.is_leaf() {
+            // The observer has to see the parts in the stored order.
+            node.encode(item, out, observer)?;
+        } else {
+            out.extend(bytes);
+            observer.see(node, item)?;
+        }
+    }
+    Ok(())
+}
+
+fn encode_map<'py>(
+    (keys, values): &(Node, Node),
+    value: &Bound<'py, PyAny>,
+    out: &mut Vec<u8>,
+    observer: &mut impl Observer<'py>,
+) -> Encoded {
+    let entries = entries_of(value.cast::<PyDict>().map_err(|_| expected("dict", value))?)?;
     put(out, &entries.len());
     for (key, value) in entries {
         keys.encode(&key, out, observer).map_err(|misfit| misfit.within(format_args!(", key {}", shown(&key))))?;

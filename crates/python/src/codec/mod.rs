@@ -3,21 +3,29 @@
 mod audit;
 mod decode;
 mod encode;
+mod forms;
 mod heap;
 mod json_keys;
 mod node;
+mod notes;
+mod restore;
+mod sent;
 
 use crate::{connection::Connection, errors::exception, system::System};
-use audit::Audit;
-pub(crate) use audit::Loss;
-use encode::Observer;
+use audit::{Audit, Subject};
 pub(crate) use json_keys::has_mixed_keys;
 use node::Node;
+use notes::{DamagedNotes, Notes, Place};
 use odeon::{
     ExitCause,
-    dynamic::{Postcard, ValueType, put},
+    dynamic::{FieldValue, Postcard, ValueType, put},
 };
-use pyo3::{exceptions::PyTypeError, prelude::*};
+use pyo3::{
+    exceptions::{PyTypeError, PyValueError},
+    prelude::*,
+};
+use restore::Restorer;
+pub(crate) use sent::report_sent_values_to;
 use std::sync::Arc;
 
 /// The encoder and decoder for one type hint. It is never freed.
@@ -25,6 +33,7 @@ use std::sync::Arc;
 #[derive(Clone, Copy)]
 pub(crate) struct Codec {
     node: &'static Node,
+    places: &'static Vec<Place>,
     pub(crate) ty: &'static ValueType,
 }
 
@@ -32,15 +41,24 @@ pub(crate) struct Codec {
 impl Codec {
     #[new]
     fn new(name: String, description: &Bound<'_, PyAny>) -> PyResult<Self> {
-        let (node, ty) = Node::parse(description)?;
+        let mut places = Vec::new();
+        let (node, ty) = Node::parse(description, &Place::default(), &mut places)?;
         let ty = ValueType::new(name.leak(), ty);
         if !ty.has_schema() {
             return Err(PyTypeError::new_err(format!("{} has too many fields or is nested too deeply", ty.name)));
         }
-        Ok(Self { node: Box::leak(Box::new(node)), ty })
+        for place in &mut places {
+            match place.steps.first_mut().filter(|_| ty.has_fields()) {
+                // The runtime matches the fields of a state.
+                Some(names) => names.clear(),
+                None => place.field = 0,
+            }
+        }
+        Ok(Self { node: Box::leak(Box::new(node)), places: Box::leak(Box::new(places)), ty })
     }
 
-    pub(crate) fn encode(&self, value: &Bound<'_, PyAny>) -> PyResult<Vec<u8>> {
+    #[pyo3(name = "encode")]
+    pub(crate) fn serialize(&self, value: &Bound<'_, PyAny>) -> PyResult<Vec<u8>> {
         let mut out = Vec::with_capacity(128);
         self.node.encode(value, &mut out, &mut ()).map_err(|misfit| misfit.into_error(value.py(), self.ty.name))?;
         heap::expect(out.len());
@@ -48,50 +66,73 @@ impl Codec {
     }
 
     fn write_json(&self, value: &Bound<'_, PyAny>) -> PyResult<Vec<u8>> {
-        self.ty.write_json(&self.encode(value)?).map_err(exception)
+        self.ty.write_json(&self.serialize(value)?).map_err(exception)
     }
 
     fn read_json<'py>(&self, py: Python<'py>, json: &[u8], is_strict: bool) -> PyResult<Bound<'py, PyAny>> {
         self.decode(py, &self.ty.read_json(json, is_strict).map_err(exception)?, None)
     }
 
-    /// Encodes a state: each field of a struct that has any, or else the whole value.
-    pub(crate) fn encode_fields(&self, value: &Bound<'_, PyAny>) -> PyResult<Vec<Vec<u8>>> {
-        self.fields(value, &mut ())
+    /// Returns the value and the notes of each field, as a save has them.
+    fn snapshot(&self, value: &Bound<'_, PyAny>) -> PyResult<Vec<(Vec<u8>, Vec<u8>)>> {
+        Ok(self.save(value)?.into_iter().map(|field| (field.value, field.notes)).collect())
     }
 
-    /// Does the same for a save. It also returns what the save loses, and fails if the bytes could not be loaded.
-    pub(crate) fn save(&self, value: &Bound<'_, PyAny>) -> PyResult<(Vec<Vec<u8>>, Vec<Loss>)> {
-        let mut audit = Audit::new(self.ty.name, self.node);
-        let (fields, losses) = (self.fields(value, &mut audit)?, audit.losses());
-        self.check_keys(value.py(), &fields, &losses)?;
-        Ok((fields, losses))
-    }
-
-    /// Decodes a value whose references belong to this system.
-    fn load<'py>(&self, py: Python<'py>, bytes: &[u8], system: &System) -> PyResult<Bound<'py, PyAny>> {
-        self.decode(py, bytes, Some(&system.0))
+    /// Builds a value from a snapshot. Its references belong to this system.
+    fn restore<'py>(
+        &self,
+        py: Python<'py>,
+        snapshot: Vec<(Vec<u8>, Vec<u8>)>,
+        system: &System,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        let fields = Vec::from_iter(snapshot.into_iter().map(|(value, notes)| FieldValue { value, notes }));
+        self.load_fields(py, &fields, Some(&system.0))
     }
 }
 
 impl Codec {
-    /// Encodes the row of a table. It also returns what the row loses, and fails if the bytes could not be read.
-    pub(crate) fn save_row(&self, value: &Bound<'_, PyAny>) -> PyResult<(Vec<u8>, Vec<Loss>)> {
-        let (mut out, mut audit) = (Vec::with_capacity(128), Audit::new("[]", self.node));
-        self.node.encode(value, &mut out, &mut audit).map_err(|misfit| misfit.into_error(value.py(), self.ty.name))?;
-        let losses = audit.losses();
-        self.check_keys(value.py(), std::slice::from_ref(&out), &losses).map(|()| (out, losses))
+    /// Encodes a value that is sent.
+    pub(crate) fn encode(&self, value: &Bound<'_, PyAny>) -> PyResult<Vec<u8>> {
+        let bytes = self.serialize(value)?;
+        sent::report(value).map(|()| bytes)
     }
 
-    /// A key that is loaded as another type may not be hashable.
-    fn check_keys(&self, py: Python<'_>, fields: &[Vec<u8>], losses: &[Loss]) -> PyResult<()> {
-        if !losses.is_empty() && self.node.has_compound_key(false) {
-            self.decode(py, &fields.concat(), None).map_err(|why| {
-                let advice = "Use `tuple` and `frozenset` in the type hints of keys and of the items of sets";
-                PyTypeError::new_err(format!("{}. {advice}", why.value(py)))
-            })?;
+    /// Encodes a state: each field of a struct that has any, or else the whole value. Fails if it would be loaded as another value.
+    pub(crate) fn save(&self, value: &Bound<'_, PyAny>) -> PyResult<Vec<FieldValue>> {
+        self.save_as(Subject::State, value)
+    }
+
+    /// Does the same for the row of a table.
+    pub(crate) fn save_row(&self, value: &Bound<'_, PyAny>) -> PyResult<Vec<u8>> {
+        Ok(FieldValue::join(&self.save_as(Subject::Row, value)?).0)
+    }
+
+    fn save_as(&self, subject: Subject, value: &Bound<'_, PyAny>) -> PyResult<Vec<FieldValue>> {
+        let (fields, needs_trial) = self.audited(subject, value)?;
+        if !needs_trial {
+            return Ok(fields);
         }
-        Ok(())
+        let (copy, _) = self.audited(subject, &self.load_fields(value.py(), &fields, None)?)?;
+        let Some(changed) = fields.iter().zip(&copy).position(|(field, copy)| field != copy) else { return Ok(fields) };
+        Err(PyValueError::new_err(format!(
+            "{}{}: it would be loaded as another value. Check its classes for setters that change a value, for keys that \
+             have changed, and for an object that is in two places with different type hints",
+            self.ty.name,
+            self.node.field_name(changed).map(|name| format!(".{name}")).unwrap_or_default(),
+        )))
+    }
+
+    /// Also returns whether only loading a copy can show that the value is kept.
+    fn audited(&self, subject: Subject, value: &Bound<'_, PyAny>) -> PyResult<(Vec<FieldValue>, bool)> {
+        let mut audit = Audit::new(subject, self.places.len());
+        let values = match self.ty.has_fields() {
+            true => self.node.encode_apart(value, &mut audit),
+            false => self.node.to_bytes(value, &mut audit).map(|whole| vec![whole]),
+        };
+        let values = values.map_err(|misfit| misfit.into_error(value.py(), self.ty.name))?;
+        let found = audit.finish();
+        let with_notes = |(field, value)| FieldValue { value, notes: found.notes.write(self.places, field) };
+        Ok((values.into_iter().enumerate().map(with_notes).collect(), found.needs_trial))
     }
 
     pub(crate) fn check_sendable(&self) -> PyResult<()> {
@@ -103,16 +144,30 @@ impl Codec {
         }
     }
 
-    fn fields<'py>(
+    fn load_fields<'py>(
         &self,
-        value: &Bound<'py, PyAny>,
-        observer: &mut impl Observer<'static, 'py>,
-    ) -> PyResult<Vec<Vec<u8>>> {
-        let fields = match self.ty.has_fields() {
-            true => self.node.encode_apart(value, observer),
-            false => self.node.to_bytes(value, observer).map(|whole| vec![whole]),
-        };
-        fields.map_err(|misfit| misfit.into_error(value.py(), self.ty.name))
+        py: Python<'py>,
+        fields: &[FieldValue],
+        connection: Option<&Arc<Connection>>,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        let (bytes, notes) = FieldValue::join(fields);
+        self.load(py, &bytes, &notes, connection)
+    }
+
+    /// Decodes a state with the notes of each field.
+    pub(crate) fn load<'py>(
+        &self,
+        py: Python<'py>,
+        bytes: &[u8],
+        notes: &[&[u8]],
+        connection: Option<&Arc<Connection>>,
+    ) -> PyResult<Bound<'py, PyAny>> {
+        let notes = Notes::read(self.places, notes).map_err(|DamagedNotes| {
+            let remedy = "Export the state, and import it without the entry `#objects`";
+            PyValueError::new_err(format!("the notes about the objects in {} are damaged. {remedy}", self.ty.name))
+        })?;
+        let restorer = (!notes.is_empty()).then(|| Restorer::new(notes, self.places.len()));
+        self.decode_with(py, bytes, connection, restorer)
     }
 
     /// References in the value belong to `connection`.
@@ -122,14 +177,26 @@ impl Codec {
         bytes: &[u8],
         connection: Option<&Arc<Connection>>,
     ) -> PyResult<Bound<'py, PyAny>> {
+        self.decode_with(py, bytes, connection, None)
+    }
+
+    fn decode_with<'py>(
+        &self,
+        py: Python<'py>,
+        bytes: &[u8],
+        connection: Option<&Arc<Connection>>,
+        restorer: Option<Restorer<'py>>,
+    ) -> PyResult<Bound<'py, PyAny>> {
         heap::expect(bytes.len());
-        decode::Decoder { py, from: Postcard::from_bytes(bytes), connection }.whole(self.node).map_err(|why| {
-            // Only the caller of an ask sees this flag, and then the value is the reply.
-            exception(odeon::Error::Decode {
-                text: format!("{} cannot be read: {why}", self.ty.name),
-                may_have_run: true,
-            })
-        })
+        decode::Decoder { py, from: Postcard::from_bytes(bytes), connection, restorer }.whole(self.node).map_err(
+            |why| {
+                // Only the caller of an ask sees this flag, and then the value is the reply.
+                exception(odeon::Error::Decode {
+                    text: format!("{} cannot be read: {why}", self.ty.name),
+                    may_have_run: true,
+                })
+            },
+        )
     }
 }
 

@@ -1,35 +1,41 @@
 //! The Python side of a type, parsed from an `odeon._hints.Description`.
 
+use super::notes::{Place, Step};
 use crate::definition::leak_all;
 use odeon::dynamic::{Field, Plain, TextFormat, Type};
 use pyo3::{exceptions::PyValueError, prelude::*, types::PyString};
-use std::fmt::Display;
 
-pub(super) enum Node {
+pub(super) struct Node {
+    pub(super) kind: Kind,
+    /// The index of its [`Place`].
+    pub(super) place: usize,
+}
+
+pub(super) enum Kind {
     Plain(Plain),
     Bytes,
     Reference,
     ExitCause,
-    Option(Box<Self>),
-    List(Box<Self>),
+    Option(Box<Node>),
+    List(Box<Node>),
     /// A list whose items are sorted by their bytes, so that equal sets have equal bytes in every process.
-    Set(Box<Self>),
-    Map(Box<(Self, Self)>),
-    Tuple(Vec<Self>),
+    Set(Box<Node>),
+    Map(Box<(Node, Node)>),
+    Tuple(Vec<Node>),
     Record(Record),
     /// The members of an `Enum`, or the strings of a `Literal`.
     Choice(Vec<Py<PyAny>>),
     Union(Vec<Record>),
     /// A union of any types. `choose` returns the index of a value's variant.
     Untagged {
-        variants: Vec<Self>,
+        variants: Vec<Node>,
         choose: Py<PyAny>,
     },
     /// An option whose absence is this object, because `None` may be one of its values.
-    Omittable(Box<Self>, Py<PyAny>),
+    Omittable(Box<Node>, Py<PyAny>),
     /// A type that Python functions convert from and to a simpler one.
     Converted {
-        inner: Box<Self>,
+        inner: Box<Node>,
         simplify: Py<PyAny>,
         restore: Py<PyAny>,
         loaded: Option<Loaded>,
@@ -55,6 +61,7 @@ pub(super) struct Loaded {
     pub(super) is_mutable: bool,
     pub(super) check: Option<Py<PyAny>>,
     pub(super) attributes: Option<usize>,
+    pub(super) has_custom_code: bool,
 }
 
 #[derive(FromPyObject)]
@@ -84,17 +91,27 @@ fn next<T>(items: &mut impl Iterator<Item = T>) -> PyResult<T> {
 }
 
 impl Node {
-    /// Returns the node, and the type that the runtime sees.
-    pub(super) fn parse(description: &Bound<'_, PyAny>) -> PyResult<(Self, Type)> {
+    /// Returns the node, and the type that the runtime sees. It adds its own place and those within it to `places`.
+    pub(super) fn parse(description: &Bound<'_, PyAny>, at: &Place, places: &mut Vec<Place>) -> PyResult<(Self, Type)> {
         let Description { kind, parts, labels, objects, loaded } = description.extract()?;
-        let (nodes, types): (Vec<_>, Vec<_>) = parts.iter().map(Self::parse).collect::<PyResult<_>>()?;
+        let place = places.len();
+        places.push(Place { is_wrapper: matches!(&*kind, "option" | "omittable" | "untagged"), ..at.clone() });
+        let parse_part = |(index, part)| {
+            let mut within = at.clone();
+            if at.steps.is_empty() {
+                within.field = index;
+            }
+            within.steps.extend(step(&kind, &labels, index));
+            Self::parse(part, &within, places)
+        };
+        let (nodes, types): (Vec<_>, Vec<_>) = parts.iter().enumerate().map(parse_part).collect::<PyResult<_>>()?;
         let (nodes, objects) = (&mut nodes.into_iter(), &mut objects.into_iter());
         let names: Vec<_> =
             labels.iter().map(|label| PyString::intern(description.py(), &label.name).unbind()).collect();
         let ty = runtime_type(&kind, types, labels)?;
-        let node = match (&*kind, &ty) {
+        let kind = match (&*kind, &ty) {
             ("converted" | "json" | "duration" | "time" | "uuid" | "decimal" | "date" | "library", _) => {
-                Self::Converted {
+                Kind::Converted {
                     inner: next(nodes)?.into(),
                     simplify: next(objects)?,
                     restore: next(objects)?,
@@ -102,27 +119,27 @@ impl Node {
                     is_json: kind == "json",
                 }
             }
-            ("table", _) => Self::Converted {
-                inner: Self::Bytes.into(),
+            ("table", _) => Kind::Converted {
+                inner: Self { kind: Kind::Bytes, place }.into(),
                 simplify: next(objects)?,
                 restore: next(objects)?,
                 loaded,
                 is_json: false,
             },
-            ("untagged", _) => Self::Untagged { variants: nodes.collect(), choose: next(objects)? },
-            ("omittable", _) => Self::Omittable(next(nodes)?.into(), next(objects)?),
-            ("bytes", _) => Self::Bytes,
-            ("set", _) => Self::Set(next(nodes)?.into()),
-            ("choice", _) => Self::Choice(objects.collect()),
-            (_, Type::Plain(plain) | Type::Restricted(plain, _)) => Self::Plain(*plain),
-            (_, Type::Reference | Type::Stream) => Self::Reference,
-            (_, Type::ExitCause) => Self::ExitCause,
-            (_, Type::Option(_)) => Self::Option(next(nodes)?.into()),
-            (_, Type::List(_)) => Self::List(next(nodes)?.into()),
-            (_, Type::Map(_)) => Self::Map((next(nodes)?, next(nodes)?).into()),
+            ("untagged", _) => Kind::Untagged { variants: nodes.collect(), choose: next(objects)? },
+            ("omittable", _) => Kind::Omittable(next(nodes)?.into(), next(objects)?),
+            ("bytes", _) => Kind::Bytes,
+            ("set", _) => Kind::Set(next(nodes)?.into()),
+            ("choice", _) => Kind::Choice(objects.collect()),
+            (_, Type::Plain(plain) | Type::Restricted(plain, _)) => Kind::Plain(*plain),
+            (_, Type::Reference | Type::Stream) => Kind::Reference,
+            (_, Type::ExitCause) => Kind::ExitCause,
+            (_, Type::Option(_)) => Kind::Option(next(nodes)?.into()),
+            (_, Type::List(_)) => Kind::List(next(nodes)?.into()),
+            (_, Type::Map(_)) => Kind::Map((next(nodes)?, next(nodes)?).into()),
             (_, Type::Struct(_)) => {
                 let fields = names.into_iter().zip(nodes).collect();
-                Self::Record(Record {
+                Kind::Record(Record {
                     class: next(objects)?,
                     blank: next(objects)?,
                     setter: objects.next(),
@@ -130,51 +147,49 @@ impl Node {
                     loaded,
                 })
             }
-            (_, Type::Enum(_)) => Self::Union(nodes.map(Self::into_record).collect::<PyResult<_>>()?),
-            _ => Self::Tuple(nodes.collect()),
+            (_, Type::Enum(_)) => Kind::Union(nodes.map(Self::into_record).collect::<PyResult<_>>()?),
+            _ => Kind::Tuple(nodes.collect()),
         };
-        Ok((node, ty))
+        Ok((Self { kind, place }, ty))
     }
 
-    /// Returns the path of a node below this one, such as `.orders[*].paid`.
-    pub(super) fn path_to(&self, target: &Self) -> Option<String> {
-        let within = |step: &dyn Display, node: &Self| node.path_to(target).map(|rest| format!("{step}{rest}"));
-        let in_record = |of: &Record| of.fields.iter().find_map(|(name, node)| within(&format_args!(".{name}"), node));
-        match self {
-            _ if std::ptr::eq(self, target) => Some(String::new()),
-            Self::Option(inner) | Self::Omittable(inner, _) | Self::Converted { inner, .. } => inner.path_to(target),
-            Self::List(item) | Self::Set(item) => within(&"[*]", item),
-            Self::Map(entry) => within(&".(key)", &entry.0).or_else(|| within(&"[*]", &entry.1)),
-            Self::Tuple(items) => items.iter().enumerate().find_map(|(at, item)| within(&format_args!("[{at}]"), item)),
-            Self::Record(record) => in_record(record),
-            Self::Untagged { variants, .. } => variants.iter().find_map(|variant| variant.path_to(target)),
-            Self::Union(records) => records.iter().find_map(in_record),
-            Self::Plain(_) | Self::Bytes | Self::Reference | Self::ExitCause | Self::Choice(_) => None,
+    pub(super) const fn is_json(&self) -> bool {
+        matches!(self.kind, Kind::Converted { is_json: true, .. })
+    }
+
+    /// Returns whether no other objects are within its own.
+    pub(super) fn is_leaf(&self) -> bool {
+        match &self.kind {
+            Kind::Converted { inner, .. } => inner.is_leaf(),
+            kind => matches!(kind, Kind::Plain(_) | Kind::Bytes | Kind::Reference | Kind::Choice(_)),
         }
     }
 
-    /// Returns whether loading has to hash a record or JSON, which can fail although the saved object had a hash.
-    pub(super) fn has_compound_key(&self, is_key: bool) -> bool {
-        let in_record = |of: &Record| is_key || of.fields.iter().any(|(_, node)| node.has_compound_key(false));
-        match self {
-            Self::Converted { is_json: true, .. } => is_key,
-            Self::Option(inner) | Self::Omittable(inner, _) | Self::List(inner) | Self::Converted { inner, .. } => {
-                inner.has_compound_key(is_key)
-            }
-            Self::Set(item) => item.has_compound_key(true),
-            Self::Map(entry) => is_key || entry.0.has_compound_key(true) || entry.1.has_compound_key(false),
-            Self::Tuple(items) | Self::Untagged { variants: items, .. } => {
-                items.iter().any(|item| item.has_compound_key(is_key))
-            }
-            Self::Record(record) => in_record(record),
-            Self::Union(records) => records.iter().any(in_record),
-            Self::Plain(_) | Self::Bytes | Self::Reference | Self::ExitCause | Self::Choice(_) => false,
+    /// Returns the name of one of the fields of a state.
+    pub(super) fn field_name(&self, field: usize) -> Option<&Py<PyString>> {
+        match &self.kind {
+            Kind::Record(record) => record.fields.get(field).map(|(name, _)| name),
+            Kind::Converted { inner, .. } => inner.field_name(field),
+            _ => None,
         }
     }
 
     fn into_record(self) -> PyResult<Record> {
-        let Self::Record(record) = self else { return Err(PyValueError::new_err("a variant must be a dataclass")) };
+        let Kind::Record(record) = self.kind else {
+            return Err(PyValueError::new_err("a variant must be a dataclass"));
+        };
         Ok(record)
+    }
+}
+
+/// Returns the step from a type to one of its parts. An option or a conversion takes none, so that a later version can add it.
+fn step(kind: &str, labels: &[Label], part: usize) -> Option<Step> {
+    match kind {
+        "record" | "union" | "untagged" => {
+            labels.get(part).map(|label| [std::slice::from_ref(&label.name), &label.was].concat())
+        }
+        "list" | "set" | "map" | "tuple" | "table" => Some(vec![part.to_string()]),
+        _ => None,
     }
 }
 

@@ -17,7 +17,6 @@ use odeon_node::problems;
 use odeon_protocol::{
     api::{Problem, ProblemKind, Request, Stats, Status, StuckHandler, WorkerRow, request},
     operator::OperatorCommand,
-    warnings::{StateWarning, WithWarnings},
 };
 use serde_json::{Value, json};
 use std::path::Path;
@@ -26,7 +25,7 @@ use std::path::Path;
 struct Doctor;
 
 impl Request for Doctor {
-    type Reply = WithWarnings<DoctorFacts>;
+    type Reply = DoctorFacts;
 
     fn into_command(self) -> OperatorCommand {
         OperatorCommand::Doctor
@@ -81,20 +80,15 @@ fn print(findings: &[Finding], as_json: bool) {
 }
 
 async fn ask(client: &AgentClient) -> Result<Vec<Finding>, CommandFailure> {
-    let WithWarnings { report: facts, warnings } = client.call(Doctor).await?;
+    let facts = client.call(Doctor).await?;
     let mut findings = judge(&facts);
     // Workers come right after the agent, because a failing worker is the most common reason to run this command.
     findings.splice(1..1, workers(&client.call(request::Workers).await?));
     // An older agent has no statistics.
     let stats: Stats = client.call(request::Stats).await.unwrap_or_default();
     findings.extend(stats.stuck.iter().map(stuck));
-    findings.extend(warnings.list().iter().map(state_field));
     add_problems(&mut findings, &client.call(request::Status).await?);
     Ok(findings)
-}
-
-fn state_field(warning: &StateWarning) -> Finding {
-    Finding::look("state field", problems::host::state_field(warning).cause)
 }
 
 fn stuck(handler: &StuckHandler) -> Finding {
@@ -141,7 +135,6 @@ const fn heading(kind: ProblemKind) -> &'static str {
         ProblemKind::CancelledDeletion => "cancelled deletion",
         ProblemKind::Overloaded => "overloaded",
         ProblemKind::LargeState => "large state",
-        ProblemKind::StateField => "state field",
         ProblemKind::SchemaChange => "schema change",
         ProblemKind::OtherCluster | ProblemKind::SecretFile => "cluster",
         ProblemKind::BackupFailed => "backup",
