@@ -2,11 +2,15 @@
 
 use crate::error::{Error, Result};
 use odeon_protocol::rollout::KEY_REJECTED;
-use std::sync::Arc;
+use std::{cell::Cell, sync::Arc};
 
 /// Actor arguments that can be parsed from the key of a global name.
 ///
 /// If an actor's `Args` type implements this trait, the first message to `ctx.named::<A>(key)` starts the actor.
+///
+/// Every spelling of a key is another global name, so an implementation should accept only one spelling of each value. For integers, that is
+/// the one which `to_string` returns, so `017` and `+17` are rejected. A durable actor that already has a state under another spelling of an
+/// integer or a time still starts.
 ///
 /// # Examples
 ///
@@ -56,13 +60,35 @@ impl FromKey for () {
     }
 }
 
+thread_local! {
+    /// Set while the key of an existing actor is parsed. It is not a parameter, because a program's own [`FromKey`] calls ours.
+    static ACCEPTS_ANY_SPELLING: Cell<bool> = const { Cell::new(false) };
+}
+
+/// Rejects a key that is another spelling of `canonical`, because it would name a second actor for the same value.
+pub(crate) fn check_spelling(key: &str, canonical: &str) -> Result {
+    if key == canonical || ACCEPTS_ANY_SPELLING.get() {
+        return Ok(());
+    }
+    Err(Error::other(format!("the key {key:?} is not in canonical form. Write it as {canonical:?}")))
+}
+
+/// Parses the key of an actor that may already exist, without [`check_spelling`]. `parse` must not panic.
+pub(crate) fn in_any_spelling<T>(parse: impl FnOnce() -> T) -> T {
+    let before = ACCEPTS_ANY_SPELLING.replace(true);
+    let parsed = parse();
+    ACCEPTS_ANY_SPELLING.set(before);
+    parsed
+}
+
 macro_rules! integers {
     ($($integer:ty)*) => {$(
         impl FromKey for $integer {
             fn from_key(key: &str) -> Result<Self> {
-                key.parse().map_err(|error| {
+                let number: Self = key.parse().map_err(|error| {
                     Error::other(format!("the key {key:?} is not a valid {}: {error}", stringify!($integer)))
-                })
+                })?;
+                check_spelling(key, &number.to_string()).map(|()| number)
             }
         }
     )*};
@@ -130,6 +156,15 @@ mod tests {
         assert_eq!(String::from_key("pizza").unwrap(), "pizza");
         assert_eq!(u32::from_key("42").unwrap(), 42);
         assert!(u8::from_key("300").unwrap_err().to_string().contains("300"));
+    }
+
+    #[test]
+    fn an_integer_has_one_spelling_unless_its_actor_exists() {
+        for (key, canonical) in [("017", "17"), ("+17", "17"), ("-0", "0"), ("-017", "-17")] {
+            let error = i64::from_key(key).unwrap_err().to_string();
+            assert!(error.contains(&format!("Write it as \"{canonical}\"")), "{error}");
+            assert_eq!(in_any_spelling(|| i64::from_key(key)).unwrap(), i64::from_key(canonical).unwrap());
+        }
     }
 
     #[test]

@@ -2,7 +2,7 @@
 //!
 //! Every type keeps the serialized form that its own crate defines, so that a field that was `opaque` can be migrated.
 
-use crate::{Error, Fingerprint, FromKey, Result, Schema, ShapeWriter};
+use crate::{Error, Fingerprint, FromKey, Result, Schema, ShapeWriter, key::check_spelling};
 
 /// Implements [`Schema`] for types that serialize like another type. The names are stored in shapes, so they never change.
 macro_rules! serialized_as {
@@ -16,14 +16,17 @@ macro_rules! serialized_as {
     )*};
 }
 
-/// Implements [`FromKey`] with a function that parses the key.
+/// Implements [`FromKey`] with a function that parses a key, and one that returns the canonical key of a value.
 #[cfg(any(feature = "chrono", feature = "jiff", feature = "time"))]
 macro_rules! keys {
-    ($($type:ty = $parse:expr;)*) => {$(
+    ($($type:ty = $parse:expr, $spell:expr;)*) => {$(
         impl FromKey for $type {
             fn from_key(key: &str) -> Result<Self> {
                 let parse: fn(&str) -> Result<Self, _> = $parse;
-                parse(key).map_err(|error| Error::other(format!("the key {key:?} is not a {}: {error}", stringify!($type))))
+                let spell: fn(&Self) -> String = $spell;
+                let value = parse(key)
+                    .map_err(|error| Error::other(format!("the key {key:?} is not a {}: {error}", stringify!($type))))?;
+                check_spelling(key, &spell(&value)).map(|()| value)
             }
         }
     )*};
@@ -35,16 +38,12 @@ mod uuid_types {
 
     serialized_as! { uuid::Uuid = "uuid::Uuid" as Vec<u8>; }
 
-    /// Accepts only the canonical form, because any other spelling would name a different actor with its own state.
+    /// Accepts only the form with hyphens and lowercase letters.
     impl FromKey for uuid::Uuid {
         fn from_key(key: &str) -> Result<Self> {
             let id: Self =
                 key.parse().map_err(|error| Error::other(format!("the key {key:?} is not a UUID: {error}")))?;
-            if id.to_string() == key {
-                Ok(id)
-            } else {
-                Err(Error::other(format!("the key {key:?} is not in canonical form. Write it as \"{id}\"")))
-            }
+            check_spelling(key, &id.to_string()).map(|()| id)
         }
     }
 }
@@ -52,7 +51,7 @@ mod uuid_types {
 #[cfg(feature = "chrono")]
 mod chrono_types {
     use super::*;
-    use chrono::{DateTime, FixedOffset, NaiveDate, NaiveDateTime, NaiveTime, TimeDelta, Utc, Weekday};
+    use chrono::{DateTime, FixedOffset, NaiveDate, NaiveDateTime, NaiveTime, SecondsFormat, TimeDelta, Utc, Weekday};
 
     serialized_as! {
         DateTime<Utc> = "chrono::DateTime<Utc>" as String;
@@ -64,11 +63,11 @@ mod chrono_types {
         Weekday = "chrono::Weekday" as String;
     }
     keys! {
-        DateTime<Utc> = str::parse;
-        DateTime<FixedOffset> = str::parse;
-        NaiveDate = str::parse;
-        NaiveTime = str::parse;
-        NaiveDateTime = str::parse;
+        DateTime<Utc> = str::parse, |time| time.to_rfc3339_opts(SecondsFormat::AutoSi, true);
+        DateTime<FixedOffset> = str::parse, |time| time.to_rfc3339_opts(SecondsFormat::AutoSi, true);
+        NaiveDate = str::parse, ToString::to_string;
+        NaiveTime = str::parse, ToString::to_string;
+        NaiveDateTime = str::parse, |local| format!("{}T{}", local.date(), local.time());
     }
 }
 
@@ -87,11 +86,11 @@ mod jiff_types {
         SignedDuration = "jiff::SignedDuration" as String;
     }
     keys! {
-        Timestamp = str::parse;
-        ZonedDateTime = str::parse;
-        civil::Date = str::parse;
-        civil::Time = str::parse;
-        civil::DateTime = str::parse;
+        Timestamp = str::parse, ToString::to_string;
+        ZonedDateTime = str::parse, ToString::to_string;
+        civil::Date = str::parse, ToString::to_string;
+        civil::Time = str::parse, ToString::to_string;
+        civil::DateTime = str::parse, ToString::to_string;
     }
 }
 
@@ -113,11 +112,28 @@ mod time_types {
         OffsetDateTime = "time::OffsetDateTime" as OffsetDateTimeParts;
     }
     keys! {
-        Date = |key| Date::parse(key, &Iso8601::DEFAULT);
-        Time = |key| Time::parse(key, &Iso8601::DEFAULT);
-        PrimitiveDateTime = |key| PrimitiveDateTime::parse(key, &Iso8601::DEFAULT);
-        UtcDateTime = |key| UtcDateTime::parse(key, &Iso8601::DEFAULT);
-        OffsetDateTime = |key| OffsetDateTime::parse(key, &Iso8601::DEFAULT);
+        Date = |key| Date::parse(key, &Iso8601::DEFAULT), ToString::to_string;
+        Time = |key| Time::parse(key, &Iso8601::DEFAULT), |time| spell_time(*time);
+        PrimitiveDateTime = |key| PrimitiveDateTime::parse(key, &Iso8601::DEFAULT), |local| format!("{}T{}", local.date(), spell_time(local.time()));
+        UtcDateTime = |key| UtcDateTime::parse(key, &Iso8601::DEFAULT), |utc| format!("{}T{}Z", utc.date(), spell_time(utc.time()));
+        OffsetDateTime = |key| OffsetDateTime::parse(key, &Iso8601::DEFAULT), spell_with_offset;
+    }
+
+    /// Writes a time as ISO 8601, with a fraction only as far as it is needed.
+    fn spell_time(time: Time) -> String {
+        let fraction = format!(".{:09}", time.nanosecond());
+        let fraction = fraction.trim_end_matches('0').trim_end_matches('.');
+        format!("{:02}:{:02}:{:02}{fraction}", time.hour(), time.minute(), time.second())
+    }
+
+    fn spell_with_offset(time: &OffsetDateTime) -> String {
+        let (hours, minutes, _) = time.offset().as_hms();
+        let sign = if time.offset().is_negative() { '-' } else { '+' };
+        let offset = match time.offset().is_utc() {
+            true => "Z".to_owned(),
+            false => format!("{sign}{:02}:{:02}", hours.abs(), minutes.abs()),
+        };
+        format!("{}T{}{offset}", time.date(), spell_time(time.time()))
     }
 
     /// Tuples implement [`Schema`] only up to eight items.

@@ -9,6 +9,39 @@ use std::sync::Arc;
 /// The size of a stored reply without its key and its value, roughly.
 const REPLY_BYTES: usize = 30;
 
+/// Identifies a message by two hashes of 32 bits each. Two messages are the same if either hash is equal.
+///
+/// - The upper half is that of the bytes. It matches an exact repeat even if a deployment has changed how those bytes are read, or if
+///   reading them fills in a random default. Releases before 0.2.0 used all 64 bits for this hash.
+/// - The lower half is that of the value. It matches an equal message with other bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct MessageHash(pub u64);
+
+impl MessageHash {
+    const VALUE_BITS: u64 = u32::MAX as u64;
+
+    /// Combines the hashes of a message's bytes and of its value.
+    #[must_use]
+    pub const fn new(of_bytes: u64, of_value: u64) -> Self {
+        Self(of_bytes & !Self::VALUE_BITS | (of_value ^ (of_value >> 32)) & Self::VALUE_BITS)
+    }
+
+    const fn has_same_bytes(self, other: u64) -> bool {
+        (self.0 ^ other) & !Self::VALUE_BITS == 0
+    }
+
+    const fn matches(self, other: u64) -> bool {
+        self.has_same_bytes(other) || (self.0 ^ other) & Self::VALUE_BITS == 0
+    }
+}
+
+/// Returns the stored hash of a key if its message had these bytes, so that an exact repeat need not be deserialized.
+#[must_use]
+pub fn hash_of_repeat(record: &WorkflowRecord, key: &str, of_bytes: u64) -> Option<MessageHash> {
+    let stored = record.replies.iter().rev().find(|reply| *reply.key == *key)?;
+    Some(MessageHash(stored.message_hash)).filter(|stored| stored.has_same_bytes(of_bytes))
+}
+
 /// The decision about a keyed ask.
 #[derive(Debug, PartialEq, Eq)]
 pub enum KeyAdmission {
@@ -23,10 +56,10 @@ pub enum KeyAdmission {
 }
 
 /// Drops the keys that need not be kept any longer, and decides about an ask.
-pub fn admit(record: &mut WorkflowRecord, key: &str, message_hash: u64, now: UnixMillis) -> KeyAdmission {
+pub fn admit(record: &mut WorkflowRecord, key: &str, message: MessageHash, now: UnixMillis) -> KeyAdmission {
     let replies = &mut record.replies;
     match replies.iter().rev().find(|reply| *reply.key == *key && now < after(reply.at, IDEMPOTENCY_KEPT)) {
-        Some(reply) if reply.message_hash == message_hash => return KeyAdmission::Repeat(reply.outcome.clone()),
+        Some(reply) if message.matches(reply.message_hash) => return KeyAdmission::Repeat(reply.outcome.clone()),
         Some(_) => return KeyAdmission::Conflict,
         None => {}
     }
@@ -89,7 +122,7 @@ mod tests {
     }
 
     fn ask(record: &mut WorkflowRecord, key: u64, reply_bytes: usize, now: UnixMillis) -> KeyAdmission {
-        let (key, admission) = (key.to_string(), admit(record, &key.to_string(), 7, now));
+        let (key, admission) = (key.to_string(), admit(record, &key.to_string(), MessageHash(7), now));
         if admission == KeyAdmission::New {
             begin(record, key.as_str().into(), 7, now);
             finish(record, &key, &Ok(value(reply_bytes)));
@@ -102,8 +135,23 @@ mod tests {
         let mut record = WorkflowRecord::default();
         ask(&mut record, 1, 3, 0);
         assert_eq!(ask(&mut record, 1, 4, 23 * HOUR), KeyAdmission::Repeat(Some(Ok(value(3)))));
-        assert_eq!(admit(&mut record, "1", 8, 0), KeyAdmission::Conflict);
+        assert_eq!(admit(&mut record, "1", MessageHash::new(8 << 32, 8), 0), KeyAdmission::Conflict);
         assert_eq!((ask(&mut record, 1, 4, 24 * HOUR), record.replies.len()), (KeyAdmission::New, 1));
+    }
+
+    #[test]
+    fn a_message_is_the_same_if_its_bytes_or_its_value_are() {
+        let bytes = 0x1111_1111_2222_2222;
+        let other_bytes = 0x3333_3333_2222_2222;
+        let mut record = WorkflowRecord::default();
+        begin(&mut record, "new".into(), MessageHash::new(bytes, 5).0, 0);
+        begin(&mut record, "of an earlier release".into(), bytes, 0);
+        let mut is_repeat =
+            |key, bytes, value| admit(&mut record, key, MessageHash::new(bytes, value), 0) != KeyAdmission::Conflict;
+        assert!(is_repeat("new", bytes, 6) && is_repeat("new", other_bytes, 5) && !is_repeat("new", other_bytes, 6));
+        assert!(is_repeat("of an earlier release", bytes, 5) && !is_repeat("of an earlier release", other_bytes, 6));
+        assert_eq!(hash_of_repeat(&record, "new", bytes), Some(MessageHash::new(bytes, 5)));
+        assert_eq!(hash_of_repeat(&record, "new", other_bytes), None);
     }
 
     #[test]

@@ -46,11 +46,11 @@ pub(crate) enum StateCommand {
         #[arg(long)]
         use_older_rows: bool,
     },
-    /// Store the states of an exported file.
+    /// Store the states of an exported file, or of a standalone program.
     ///
     /// The whole file is checked first.
     Import {
-        /// The file, or `-` for standard input.
+        /// The file, `-` for standard input, or the state folder of a standalone program that has stopped.
         file: PathBuf,
         /// Also replace the states of running actors, which restart with the imported ones.
         #[arg(long)]

@@ -4,6 +4,7 @@ use super::{ActorContext, AsyncHooks, DynamicTask, Instance, MessageType, StateD
 use crate::{
     core::ActorType,
     error::{Error, Result},
+    key::check_spelling,
     shape::{Plain, Shape, WrittenAs},
     supervision::Options,
 };
@@ -83,6 +84,8 @@ enum KeyError {
     Unsupported,
     #[error("the key {key:?} is not valid for {type_name}")]
     Invalid { key: String, type_name: &'static str },
+    #[error(transparent)]
+    Spelling(Error),
 }
 
 impl DynamicClass {
@@ -118,6 +121,13 @@ impl DynamicClass {
         // Another spelling of the same value would name a different actor.
         let is_canonical = |bytes: &Vec<u8>| self.args.write_json(bytes).is_ok_and(|again| again == json.as_bytes());
         let bytes = self.args.read_json(json.as_bytes(), true).ok().filter(is_canonical);
-        bytes.ok_or_else(|| KeyError::Invalid { key: key.to_owned(), type_name: self.args.name })
+        let bytes = bytes.ok_or_else(|| KeyError::Invalid { key: key.to_owned(), type_name: self.args.name })?;
+        // These types are stored as the text that was read, so the test above accepts every spelling.
+        if let Type::Parsed(format) = self.args.ty
+            && let Some(canonical) = format.canonical(key)
+        {
+            check_spelling(key, &canonical).map_err(KeyError::Spelling)?;
+        }
+        Ok(bytes)
     }
 }

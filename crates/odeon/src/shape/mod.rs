@@ -95,6 +95,12 @@ impl ShapeWriter {
         ValueDetails { role, shape: self.into_described(), defaults: BTreeMap::new() }
     }
 
+    /// Returns the parsed shape with its marks, or `None` if it is too deep.
+    pub(crate) fn into_marked_shape(mut self) -> Option<Shape> {
+        self.insert_marks();
+        Shape::read(&self.bytes)
+    }
+
     fn insert_marks(&mut self) {
         while let Some((at, mark)) = self.marks.pop_last() {
             let mut wrapper = Self::default();

@@ -228,6 +228,25 @@ mod libraries {
     }
 
     #[test]
+    fn a_date_or_a_time_has_one_spelling_as_a_key() {
+        #[track_caller]
+        fn assert_respelled<T: FromKey + Debug>(key: &str, canonical: &str) {
+            let error = T::from_key(key).unwrap_err().to_string();
+            assert!(error.contains(&format!("Write it as {canonical:?}")), "{error}");
+            T::from_key(canonical).unwrap();
+        }
+        let utc = "2024-02-29T03:05:09Z";
+        assert_respelled::<chrono::NaiveDate>("2024-2-9", "2024-02-09");
+        assert_respelled::<chrono::NaiveTime>("3:05", "03:05:00");
+        assert_respelled::<chrono::DateTime<chrono::Utc>>("2024-02-29T04:05:09+01:00", utc);
+        assert_respelled::<jiff::civil::Date>("20240209", "2024-02-09");
+        assert_respelled::<jiff::Timestamp>("2024-02-29T03:05:09+00:00", utc);
+        assert_respelled::<time::Date>("2024-040", "2024-02-09");
+        assert_respelled::<time::Time>("03:05:10.500", "03:05:10.5");
+        assert_respelled::<time::OffsetDateTime>("2024-02-29T03:05:09+00:00", utc);
+    }
+
+    #[test]
     fn library_types_are_keys_and_are_shown_as_text() {
         let (date, time, local) = ("2024-02-29", "13:05:09.250", "2024-02-29T13:05:09");
         assert_key::<Uuid>(ID);

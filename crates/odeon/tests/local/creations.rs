@@ -110,3 +110,77 @@ async fn damaged_arguments_are_not_replaced_by_the_key() {
     run(&folder, Some("ann")).await.unwrap();
     assert_eq!(run(&folder, None).await.unwrap(), "ann");
 }
+
+#[message(reply = u64)]
+struct Tap;
+
+/// Defines a type `creations.seat` with these arguments.
+macro_rules! seat {
+    ($seat:ident, $args:ty) => {
+        #[data]
+        struct $seat {
+            taps: u64,
+        }
+
+        #[actor("creations.seat", durable = "always")]
+        impl $seat {
+            fn start(_: $args) -> Self {
+                Self { taps: 0 }
+            }
+
+            fn tap(&mut self, _: Tap) -> u64 {
+                self.taps += 1;
+                self.taps
+            }
+        }
+    };
+}
+seat!(AnySeat, String);
+seat!(Seat, SeatNumber);
+
+#[data]
+struct SeatNumber(u32);
+
+impl odeon::FromKey for SeatNumber {
+    fn from_key(key: &str) -> odeon::Result<Self> {
+        u32::from_key(key).map(Self)
+    }
+}
+
+struct Turnstile;
+
+#[actor("creations.turnstile")]
+impl Turnstile {
+    fn start(_: u32) -> Self {
+        Self
+    }
+
+    fn tap(&mut self, _: Tap) -> u64 {
+        1
+    }
+}
+
+#[tokio::test]
+async fn one_spelling_of_an_integer_key_creates_actors_and_stored_ones_stay_reachable() {
+    let folder = tempdir().unwrap();
+    let earlier = System::local().keep_states_in(folder.path()).unwrap();
+    earlier.named::<AnySeat>("017").ask(Tap).await.unwrap();
+    earlier.stop().await;
+
+    let system = System::local().keep_states_in(folder.path()).unwrap();
+    let stored = system.named::<Seat>("017");
+    for taps in [2, 3] {
+        assert_eq!(stored.ask(Tap).await.unwrap(), taps);
+        stored.stop();
+    }
+    assert_eq!(system.named::<Seat>("17").ask(Tap).await.unwrap(), 1);
+    assert_eq!(system.named::<Turnstile>("17").ask(Tap).await.unwrap(), 1);
+    for key in ["+17", "0017"] {
+        for refused in [system.named::<Seat>(key).ask(Tap).await, system.named::<Turnstile>(key).ask(Tap).await] {
+            let is_explained = |text: &str| text.contains(key) && text.contains("Write it as \"17\"");
+            assert!(matches!(&refused, Err(Error::StartFailed(text)) if is_explained(text)), "{refused:?}");
+        }
+    }
+    assert_eq!(system.keys::<Seat>().all().await.unwrap(), ["017", "17"]);
+    system.stop().await;
+}

@@ -1,7 +1,11 @@
 //! Idempotency keys and retries.
 #![allow(clippy::unwrap_used, reason = "a test's helpers may fail it")]
 
-use odeon::{Deferred, prelude::*, testing::TestSystem};
+use crate::agent::Agent;
+use odeon::{Deferred, client::Admin, prelude::*, testing::TestSystem};
+use std::collections::{BTreeMap, HashMap, HashSet};
+
+const LONG: Duration = Duration::from_secs(20);
 
 #[message(reply = u64)]
 struct Add(u64);
@@ -9,6 +13,27 @@ struct Add(u64);
 struct AddLater(u64);
 #[message]
 struct Release;
+#[message(reply = Receipt)]
+struct Order {
+    items: HashMap<String, u64>,
+    tags: HashSet<u32>,
+}
+#[message(reply = u64)]
+struct AddTree(Tree);
+
+#[data]
+#[derive(Debug, PartialEq)]
+struct Receipt {
+    totals: BTreeMap<String, u64>,
+}
+
+/// A recursive type, which has no shape.
+#[derive(serde::Serialize, serde::Deserialize)]
+struct Tree(HashMap<String, Self>);
+
+impl odeon::Schema for Tree {
+    const FINGERPRINT: u64 = odeon::Fingerprint::leaf("idempotency tree");
+}
 
 #[data]
 #[derive(Default)]
@@ -30,6 +55,16 @@ impl Sum {
         let (reply, deferred) = ctx.defer();
         self.waiting.push(reply);
         deferred
+    }
+
+    fn order(&mut self, order: Order) -> Receipt {
+        self.value += order.items.values().sum::<u64>();
+        Receipt { totals: [("sum".to_owned(), self.value)].into() }
+    }
+
+    fn add_tree(&mut self, AddTree(Tree(children)): AddTree) -> u64 {
+        self.value += children.len() as u64;
+        self.value
     }
 
     fn release(&mut self, _: Release) {
@@ -107,4 +142,53 @@ async fn a_retry_ends_at_a_permanent_error() {
     let sum = system.named::<Sum>("a");
     sum.ask(Add(13)).retry().await.unwrap_err();
     assert_eq!(sum.ask(Add(1)).retry().await.unwrap(), 14);
+}
+
+#[tokio::test]
+async fn a_message_that_is_built_again_is_the_same_message() {
+    let system = TestSystem::new();
+    let sum = system.named::<Sum>("a");
+    let order = |tags| Order { items: (0..20).map(|item| (item.to_string(), 1)).collect(), tags: (0..tags).collect() };
+    let tree = |leaves| AddTree(Tree((0..leaves).map(|leaf: u8| (leaf.to_string(), Tree(HashMap::new()))).collect()));
+    for _ in 0..5 {
+        assert_eq!(sum.ask(order(20)).idempotency_key("order").await.unwrap().totals["sum"], 20);
+        assert_eq!(sum.ask(tree(20)).idempotency_key("tree").await.unwrap(), 40);
+        system.crash(&sum).await;
+    }
+    assert!(matches!(sum.ask(order(21)).idempotency_key("order").await, Err(Error::Unsupported(_))));
+    assert!(matches!(sum.ask(tree(21)).idempotency_key("tree").await, Err(Error::Unsupported(_))));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_repeat_may_switch_between_json_and_rust() {
+    let agent = Agent::with_store();
+    let system = odeon::worker![Sum].attach(agent.socket()).await.unwrap();
+    let admin = Admin::over(agent.socket()).await.unwrap();
+    let sum = system.named::<Sum>("a");
+    let address = sum.address();
+    let as_json = async |key, message, json| admin.ask_json_with_key((&address, key), message, json, LONG).await;
+    let as_rust = async |key| {
+        let order = Order { items: [("tea".into(), 1), ("jam".into(), 2)].into(), tags: [1, 2].into() };
+        sum.ask(order).idempotency_key(key).await.unwrap().totals["sum"]
+    };
+    let json = r#"{"items": {"tea": 1, "jam": 2}, "tags": [1, 2]}"#;
+    assert_eq!(as_rust("rust").await, 3);
+    assert_eq!(as_json("rust", "Order", json).await.unwrap(), r#"{"totals":{"sum":3}}"#);
+    for json in [json, r#"{"tags":[2,1],"items":{"jam":2,"tea":1}}"#] {
+        assert_eq!(as_json("json", "Order", json).await.unwrap(), r#"{"totals":{"sum":6}}"#);
+    }
+    assert_eq!(as_rust("json").await, 6);
+    let other = as_json("rust", "Order", r#"{"items": {"tea": 2, "jam": 1}, "tags": [1, 2]}"#).await.unwrap_err();
+    assert!(other.text.contains("already used"), "{other}");
+
+    // Both wait for one deferred reply.
+    let mut first = std::pin::pin!(sum.ask(AddLater(4)).idempotency_key("later").into_future());
+    let has_begun = async { while sum.ask(Add(0)).await.unwrap() < 10 {} };
+    tokio::select! {
+        early = &mut first => panic!("{early:?}"),
+        begun = tokio::time::timeout(LONG, has_begun) => begun.unwrap(),
+    }
+    let release = async { admin.ask_json(&address, "Release", "", LONG).await.unwrap() };
+    let (repeated, _) = tokio::join!(biased; as_json("later", "AddLater", "4"), release);
+    assert_eq!((first.await.unwrap(), &*repeated.unwrap()), (10, "10"));
 }

@@ -36,12 +36,45 @@ impl TextFormat {
     }
 
     /// Returns a string that is the same for all spellings of the value, or `None` if the text cannot be parsed.
-    pub(super) fn normalize(self, text: &str) -> Option<String> {
+    #[must_use]
+    pub fn normalize(self, text: &str) -> Option<String> {
         match self {
             Self::Decimal => decimal(&text.trim().replace('_', "").to_ascii_lowercase()),
             Self::Date => day_number(text).map(|day| day.to_string()),
         }
     }
+
+    /// Returns the usual spelling of the value, such as `2024-02-29` or `1.5`, or `None` if the text cannot be parsed.
+    #[must_use]
+    pub fn canonical(self, text: &str) -> Option<String> {
+        match self {
+            Self::Decimal => self.normalize(text).map(|number| without_exponent(&number).unwrap_or(number)),
+            Self::Date => day_number(text).and_then(calendar_date),
+        }
+    }
+}
+
+/// Writes a normalized decimal in positional notation, unless it has no exponent or a large one.
+fn without_exponent(normalized: &str) -> Option<String> {
+    const EXPONENT_MAX: usize = 40;
+    let (mantissa, exponent) = normalized.split_once('e')?;
+    let (sign, digits) = mantissa.split_at(usize::from(mantissa.starts_with('-')));
+    let exponent: isize = exponent.parse().ok()?;
+    let places = Some(exponent.unsigned_abs()).filter(|places| *places <= EXPONENT_MAX)?;
+    Some(match digits.split_at_checked(places + 1) {
+        _ if exponent < 0 => format!("{sign}0.{}{digits}", "0".repeat(places - 1)),
+        Some((whole, fraction)) if !fraction.is_empty() => format!("{sign}{whole}.{fraction}"),
+        _ => format!("{sign}{digits:0<width$}", width = places + 1),
+    })
+}
+
+/// Reverses [`day_number`].
+fn calendar_date(number: i64) -> Option<String> {
+    let year = (number / 366 + 1..).find(|year| year_start(year + 1) > number)?;
+    let day = number - year_start(year);
+    let starts = month_starts(year);
+    let month = starts.iter().rposition(|start| *start <= day)?;
+    Some(format!("{year:04}-{:02}-{:02}", month + 1, day - starts[month] + 1))
 }
 
 fn is_digits(text: &str) -> bool {
@@ -119,6 +152,26 @@ mod tests {
         ] {
             let values: BTreeSet<_> = spellings.split('|').map(|text| format.normalize(text).expect(text)).collect();
             assert!(values.len() == 1 && seen.insert((format.name(), values)), "{spellings}");
+        }
+    }
+
+    #[test]
+    fn the_canonical_spelling_is_the_usual_one() {
+        for (format, texts) in [
+            (Decimal, "1.5|+01.50|15E-1"),
+            (Decimal, "1500|1.5e3|1500.0"),
+            (Decimal, "-0.015|-.0150"),
+            (Decimal, "15|15."),
+            (Decimal, "0|-0.0"),
+            (Decimal, "1e99|10E98"),
+            (Date, "2024-02-29|20240229|2024-W09-4"),
+            (Date, "2024-12-31|2025-W01-2"),
+            (Date, "0001-01-01|0001-W01"),
+            (Date, "9999-12-31|99991231"),
+        ] {
+            for text in texts.split('|') {
+                assert_eq!(format.canonical(text).as_deref(), texts.split('|').next(), "{text}");
+            }
         }
     }
 

@@ -18,6 +18,7 @@ use crate::{
         workflow,
     },
     error::{Error, Result},
+    key::in_any_spelling,
     message::Message,
     supervision::{ChildExited, Returned},
     system::SystemInner,
@@ -149,6 +150,16 @@ impl Head {
         })
     }
 
+    /// Returns a check that the actor has a state, if its key is a spelling that cannot create one.
+    fn check_key(&self) -> Option<BoxFuture<'_, Result>> {
+        let error = self.extra.lock().as_mut()?.key_error.take()?;
+        let identity = self.identity.as_ref()?;
+        Some(Box::pin(async move {
+            let saved = self.system.backend().load_state(identity.name.clone(), identity.epoch).await?;
+            saved.map(drop).ok_or(*error)
+        }))
+    }
+
     /// Runs after `stopping`, and saves a durable actor's state for the next instance. `cell` is the cell of this head.
     fn leave_name<'a>(&'a self, cell: Arc<dyn AnyCell>, actor: &'a mut AnyActor) -> BoxFuture<'a, ()> {
         Box::pin(async move {
@@ -278,6 +289,11 @@ unsafe impl<A: Actor> AnyCell for Cell<A> {
         let run = || async move {
             if let Some(saves) = &head.saves {
                 saves.begin_start();
+                if let Some(check) = head.check_key()
+                    && let Err(error) = check.await
+                {
+                    return start_ended(Err(error));
+                }
             }
             match A::start(args, ctx).await {
                 Ok(started) => *actor = Slot::Live(started),
@@ -345,7 +361,9 @@ unsafe impl<A: Actor> AnyCell for Cell<A> {
 
     unsafe fn discard(&self, again: Option<(WireCodec, &[u8])>) -> Result {
         let next = match again {
-            Some((codec, bytes)) => Slot::Args(read_args(self.head.kind, codec, bytes, A::args_from_key)?),
+            Some((codec, bytes)) => {
+                Slot::Args(in_any_spelling(|| read_args(self.head.kind, codec, bytes, A::args_from_key))?)
+            }
             None => Slot::Empty,
         };
         // SAFETY: guaranteed by the caller.

@@ -144,6 +144,8 @@ pub(crate) struct Extra {
     pub(crate) live: Option<Box<LiveState>>,
     /// Set while the actor is overloaded.
     pub(crate) shedder: Option<Box<Shedder>>,
+    /// Why its key cannot create an actor. The actor then starts only if it already has a state.
+    pub(crate) key_error: Option<Box<Error>>,
 }
 
 impl Extra {

@@ -18,6 +18,7 @@ use crate::{
     dynamic::{DynamicClass, Value},
     error::{Error, Result},
     hidden::AsyncHooks,
+    key::in_any_spelling,
     message::Message,
     schema::Schema,
     shape::{self, ShapeWriter, WrittenAs},
@@ -220,10 +221,29 @@ fn make<A: Actor>(
     kind: &'static ActorType,
     codec: WireCodec,
     args: &[u8],
-    birth: Birth,
+    mut birth: Birth,
 ) -> Result<Arc<dyn AnyCell>> {
     let _here = current::enter_system(system);
-    Ok(Cell::<A>::new(system.clone(), kind, read_args(kind, codec, args, A::args_from_key)?, birth))
+    let args = read_first_args(kind, codec, args, A::args_from_key, &mut birth)?;
+    Ok(Cell::<A>::new(system.clone(), kind, args, birth))
+}
+
+/// Deserializes a new cell's arguments. A durable actor may have a state under a spelling of its key that no longer creates actors.
+fn read_first_args<T: Schema + 'static>(
+    kind: &ActorType,
+    codec: WireCodec,
+    args: &[u8],
+    from_key: fn(&str) -> Result<T>,
+    birth: &mut Birth,
+) -> Result<T> {
+    let read = || read_args(kind, codec, args, from_key);
+    read().or_else(|error| {
+        if codec != WireCodec::Key || kind.durable.is_none() {
+            return Err(error);
+        }
+        birth.extra.get_or_insert_default().key_error = Some(Box::new(error));
+        in_any_spelling(read)
+    })
 }
 
 /// Deserializes an actor's arguments. The current system must be set.
@@ -267,6 +287,7 @@ pub(crate) struct HandlerEntry {
     pub(super) take_reply: fn(&mut dyn Any) -> Option<BoxedReply>,
     /// Takes the reply out of an `Option<R>` and serializes it. Returns `None` if the type does not match.
     pub(super) write_reply: WriteReply,
+    convert_reply: fn(&WrittenAs, &[u8], Codec) -> Result<Vec<u8>>,
     /// Whether the message or its reply needs a self-describing format. See [`needs_self_description`].
     needs_self_description: fn() -> bool,
 }
@@ -311,6 +332,7 @@ impl HandlerEntry {
             read,
             take_reply: reply::take_reply::<M::Reply>,
             write_reply: write_reply::<M::Reply>,
+            convert_reply: convert_reply::<M::Reply>,
             remote: remote::<M>,
             needs_self_description,
         }
@@ -322,6 +344,18 @@ impl HandlerEntry {
 
     pub(super) fn reply_shape(&self) -> ShapeWriter {
         self.tell.dynamic.map_or_else(self.reply_shape, |message| message.reply.shape())
+    }
+
+    pub(super) fn reply_fingerprint(&self) -> u64 {
+        self.reply.unwrap_or(<()>::FINGERPRINT)
+    }
+
+    /// Reads a serialized reply, and writes it as this build would with `codec`. The current system must be set.
+    pub(super) fn convert_reply(&self, written: &WrittenAs, bytes: &[u8], codec: Codec) -> Result<Vec<u8>> {
+        match self.tell.dynamic {
+            Some(message) => wire::write(codec, &Value::Typed(message.reply, message.reply.read(written, bytes)?)),
+            None => (self.convert_reply)(written, bytes, codec),
+        }
     }
 
     /// Returns the type ids of a renamed message's other names.
@@ -391,6 +425,10 @@ fn read_unaddressed<M: Message>(
 
 fn write_reply<R: Schema + 'static>(reply: &mut dyn Any, codec: Codec) -> Option<Result<Vec<u8>>> {
     Some(wire::write(codec, &reply.downcast_mut::<Option<R>>()?.take()?))
+}
+
+fn convert_reply<R: Schema + 'static>(written: &WrittenAs, bytes: &[u8], codec: Codec) -> Result<Vec<u8>> {
+    wire::write(codec, &written.read::<R>(bytes)?)
 }
 
 fn remote<M: Message>(

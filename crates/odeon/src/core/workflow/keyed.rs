@@ -1,10 +1,13 @@
 //! Runs an ask with an idempotency key, and stores its reply with the state.
 
+mod value_hash;
+
 use super::{Workflow, message, requests::ASKERS_MAX, steps::Job};
 use crate::{
     core::{
         Envelope, HandlerEntry, MessageOrigin, ReplyHandle,
-        cell::{self, AnyCell},
+        cell::{self, AnyCell, Head},
+        current,
         handler_names::find_external,
         reply::{AnySlot, AskFacts, BoxedReply, ReplyRoute},
         saves::{ActorSaves, Fate, Fates, SAVE_DUE},
@@ -14,7 +17,7 @@ use crate::{
 };
 use odeon_cluster::workflow::{
     KeyedMessage, StoredValue, WorkflowReply, check_idempotency_key,
-    replies::{self, KeyAdmission},
+    replies::{self, KeyAdmission, MessageHash},
 };
 use odeon_protocol::{Direct, frame::Codec, hash::fnv1a_from, state::StateBytes};
 use parking_lot::Mutex;
@@ -29,7 +32,19 @@ pub(crate) struct PendingKey {
     key: Arc<str>,
     slot: Arc<RecordingSlot>,
     /// The first asker, and those that have repeated the ask since.
-    pub(super) askers: Vec<ReplyHandle>,
+    askers: Vec<Asker>,
+}
+
+impl PendingKey {
+    pub(super) fn into_askers(self) -> Vec<ReplyHandle> {
+        self.askers.into_iter().map(|asker| asker.handle).collect()
+    }
+}
+
+/// Waits for the reply to a keyed ask, in the format of its own message.
+struct Asker {
+    handle: ReplyHandle,
+    codec: Codec,
 }
 
 /// A reply and its schema, or the text of an error.
@@ -54,11 +69,11 @@ impl Workflow<'_> {
         message: KeyedMessage,
         (asker, origin): (ReplyHandle, MessageOrigin),
     ) -> Option<(Envelope, Job)> {
-        let key = match message {
-            KeyedMessage::Json { .. } => replies::stored_spelling(&self.state.record, key),
-            KeyedMessage::Typed(_) => key,
+        let (key, codec) = match message {
+            KeyedMessage::Json { .. } => (replies::stored_spelling(&self.state.record, key), Codec::Json),
+            KeyedMessage::Typed(_) => (key, Codec::Postcard),
         };
-        let mut askers = vec![asker];
+        let mut askers = vec![Asker { handle: asker, codec }];
         match self.admit_keyed(&key, &message, &mut askers) {
             Ok(Some((mut envelope, slot, message_hash))) => {
                 envelope.origin = origin;
@@ -66,7 +81,7 @@ impl Workflow<'_> {
             }
             Ok(None) => None,
             Err(error) => {
-                askers.into_iter().for_each(|asker| asker.fail(error.clone()));
+                askers.into_iter().for_each(|asker| asker.handle.fail(error.clone()));
                 None
             }
         }
@@ -77,7 +92,7 @@ impl Workflow<'_> {
         &mut self,
         key: &str,
         message: &KeyedMessage,
-        askers: &mut Vec<ReplyHandle>,
+        askers: &mut Vec<Asker>,
     ) -> Result<Option<(Envelope, Arc<RecordingSlot>, u64)>> {
         check_idempotency_key(key).map_err(Error::Unsupported)?;
         let head = self.head;
@@ -91,15 +106,19 @@ impl Workflow<'_> {
                 (entry, WrittenAs { is_strict: *is_strict, ..WrittenAs::own(Codec::Json) }, text.trim().as_bytes())
             }
         };
-        let message_hash = fnv1a_from(entry.ask.type_id ^ u64::from(written.codec == Codec::Json), bytes);
-        match replies::admit(&mut self.state.record, key, message_hash, head.system.clock.now()) {
+        let of_bytes = fnv1a_from(entry.ask.type_id ^ u64::from(written.codec == Codec::Json), bytes);
+        let hash = match replies::hash_of_repeat(&self.state.record, key, of_bytes) {
+            Some(stored) => stored,
+            None => MessageHash::new(of_bytes, hash_of_value(head, entry, &written, bytes)?),
+        };
+        match replies::admit(&mut self.state.record, key, hash, head.system.clock.now()) {
             KeyAdmission::New if entry.ask.reads => self.check_not_deleting()?,
             KeyAdmission::New => self.check_room(entry.ask.type_id)?,
-            KeyAdmission::Repeat(outcome) => return self.repeat(key, outcome, askers).map(|()| None),
+            KeyAdmission::Repeat(outcome) => return self.repeat(key, entry, outcome, askers).map(|()| None),
             KeyAdmission::Conflict => {
                 let text = format!(
-                    "{}: the idempotency key {key:?} was already used for another message. A repeat must have the same \
-                     bytes, including any spaces in JSON",
+                    "{}: the idempotency key {key:?} was already used for another message. Repeat the first message to get \
+                     its reply, or use a new key for this one",
                     head.label()
                 );
                 return Err(Error::Unsupported(text));
@@ -111,7 +130,7 @@ impl Workflow<'_> {
                 )));
             }
         }
-        let outer = askers.first().and_then(ReplyHandle::slot).map(|slot| slot.facts());
+        let outer = askers.first().and_then(|asker| asker.handle.slot()).map(|slot| slot.facts());
         let facts = AskFacts {
             asker: outer.map_or(Direct::NONE, |outer| outer.asker),
             deadline: outer.map_or(u64::MAX, |outer| outer.deadline),
@@ -122,18 +141,19 @@ impl Workflow<'_> {
         let (outcome, fates) = Default::default();
         let slot = Arc::new(RecordingSlot { facts, entry, codec: written.codec, cell, owner, outcome, fates });
         let envelope = message::decode(head, entry, (&written, bytes), Some(ReplyHandle::new(slot.clone())))?;
-        Ok(Some((envelope, slot, message_hash)))
+        Ok(Some((envelope, slot, hash.0)))
     }
 
     fn repeat(
         &mut self,
         key: &str,
+        entry: &HandlerEntry,
         outcome: Option<Result<StoredValue, String>>,
-        askers: &mut Vec<ReplyHandle>,
+        askers: &mut Vec<Asker>,
     ) -> Result {
         let label = self.head.label();
         if let Some(pending) = self.state.pending_keys.iter_mut().find(|pending| *pending.key == *key) {
-            pending.askers.retain(|asker| asker.slot().is_some_and(|slot| slot.is_open()));
+            pending.askers.retain(|asker| asker.handle.slot().is_some_and(|slot| slot.is_open()));
             if pending.askers.len() >= ASKERS_MAX {
                 return Err(Error::Full(format!("too many asks with this idempotency key are waiting for {label}")));
             }
@@ -147,7 +167,7 @@ impl Workflow<'_> {
             |value: &StoredValue| self.state.record.shapes.get(&value.fingerprint).cloned().unwrap_or_default();
         let recorded =
             outcome.unwrap_or_else(lost).map(|value| (shape_of(&value), value)).map(|(shape, value)| (value, shape));
-        self.answer_keyed(mem::take(askers), &recorded);
+        self.answer_keyed(entry, mem::take(askers), &recorded);
         Ok(())
     }
 
@@ -168,28 +188,72 @@ impl Workflow<'_> {
             }
             replies::finish(&mut self.state.record, &key, &recorded.clone().map(|(value, _)| value));
             self.saves.may_change();
-            self.answer_keyed(askers, &recorded);
+            self.answer_keyed(slot.entry, askers, &recorded);
         }
     }
 
     /// Takes the askers of the keyed ask whose handler is running.
     pub(super) fn abort_keyed(&mut self) -> Vec<ReplyHandle> {
-        self.state.pending_keys.pop().map(|pending| pending.askers).unwrap_or_default()
+        self.state.pending_keys.pop().map(PendingKey::into_askers).unwrap_or_default()
     }
 
-    fn answer_keyed(&self, askers: Vec<ReplyHandle>, recorded: &Recorded) {
-        for asker in askers {
-            let outcome = match recorded.clone() {
-                Ok((StoredValue { fingerprint: 0, bytes }, _)) => {
-                    Ok(WorkflowReply::Json(String::from_utf8_lossy(&bytes.0).into()))
-                }
-                Ok((value, shape)) => Ok(WorkflowReply::Typed { value, shape }),
-                // A stored error is final, so it must not look like one that a retry could fix.
-                Err(text) => Err(Error::Handler(text)),
-            };
-            self.answer_after_commit(asker, outcome);
+    fn answer_keyed(&self, entry: &HandlerEntry, askers: Vec<Asker>, recorded: &Recorded) {
+        for Asker { handle, codec } in askers {
+            let reply = recorded.clone().and_then(|(value, shape)| {
+                reply_in(codec, self.head, entry, value, shape).map_err(|error| {
+                    format!(
+                        "{}: the message was handled, but its stored reply cannot be sent: {error}",
+                        self.head.label()
+                    )
+                })
+            });
+            // A stored error is final, so it must not look like one that a retry could fix.
+            self.answer_after_commit(handle, reply.map_err(Error::Handler));
         }
     }
+}
+
+/// Returns a hash that is the same for all messages that the handler would receive as equal values.
+fn hash_of_value(head: &Head, entry: &HandlerEntry, written: &WrittenAs, bytes: &[u8]) -> Result<u64> {
+    let shape = entry.shape().into_marked_shape();
+    let of_postcard = |bytes: &[u8]| value_hash::of_postcard(shape.as_ref()?, bytes);
+    let has_own_type = written.codec == Codec::Postcard && !written.differs_from(entry.ask.fingerprint);
+    let hash = match has_own_type.then(|| of_postcard(bytes)).flatten() {
+        Some(hash) => hash,
+        None => {
+            let _here = current::enter_system(&head.system);
+            let message = message::decode(head, entry, (written, bytes), None)?;
+            let bytes = message.body(Codec::Postcard)?;
+            let of_opaque = || value_hash::of_opaque(&message.body(Codec::Json).as_ref().unwrap_or(&bytes)[..], &bytes);
+            of_postcard(&bytes).unwrap_or_else(of_opaque)
+        }
+    };
+    Ok(fnv1a_from(entry.ask.type_id, &hash.to_le_bytes()))
+}
+
+/// Returns a stored reply in an asker's format. It is stored in the format of the first ask, and has no fingerprint if that is JSON.
+fn reply_in(
+    codec: Codec,
+    head: &Head,
+    entry: &HandlerEntry,
+    value: StoredValue,
+    shape: StateBytes,
+) -> Result<WorkflowReply> {
+    let own = entry.reply_fingerprint();
+    let convert = |written: WrittenAs| {
+        let _here = current::enter_system(&head.system);
+        entry.convert_reply(&written, &value.bytes.0, codec)
+    };
+    let json = |bytes: &[u8]| WorkflowReply::Json(String::from_utf8_lossy(bytes).into());
+    Ok(match (value.fingerprint, codec) {
+        (0, Codec::Json) => json(&value.bytes.0),
+        (_, Codec::Json) => json(&convert(message::written_as(&value, &shape, own))?),
+        (0, _) => WorkflowReply::Typed {
+            value: StoredValue { fingerprint: own, bytes: convert(WrittenAs::own(Codec::Json))?.into() },
+            shape: entry.reply_shape().into_bytes().into(),
+        },
+        _ => WorkflowReply::Typed { value, shape },
+    })
 }
 
 impl RecordingSlot {
@@ -234,7 +298,7 @@ impl AnySlot for RecordingSlot {
     }
 
     fn fingerprint(&self) -> u64 {
-        self.entry.reply.unwrap_or(<() as crate::Schema>::FINGERPRINT)
+        self.entry.reply_fingerprint()
     }
 
     fn answer_wire(&self, written: &WrittenAs, bytes: &[u8]) {

@@ -295,7 +295,7 @@ impl WorkflowSlot {
         let Some(state) = self.state.lock().take() else { return };
         state.note_survived_tasks();
         let WorkflowState { job, pending_keys, releases, deleters, returns, .. } = *state;
-        let keyed = pending_keys.into_iter().flat_map(|pending| pending.askers);
+        let keyed = pending_keys.into_iter().flat_map(PendingKey::into_askers);
         let waiting = releases.into_iter().map(|(_, asker)| asker).chain(deleters).chain(keyed);
         let waiting = waiting.chain(returns.into_iter().map(|pending| pending.asker));
         waiting.chain(job.and_then(Job::into_asker)).for_each(|asker| asker.fail(error.clone()));
