@@ -85,12 +85,13 @@ class ActorOptions:
         self.requires = given.get("requires", "")
         self.stops_last = "stops" in given
         self.stateless = given.get("stateless", False)
-        self.durable, self.always = bool(given.get("durable")), given.get("durable") == "always"
+        self.durable = bool(given.get("durable"))
+        self.always = given.get("durable") == "always" or "within" not in given
         self.state = given.get("state")
         self.within = seconds(given["within"]) if "within" in given else None
         self.idle = period(given["idle"]) if "idle" in given else None
         self.expire = period(given["expire"]) if "expire" in given else None
-        self.transactional = given.get("transactional", False)
+        self.transactional = given.get("transactional")
         self.purge = listed(given.get("purge", ()))
         if self.mailbox < 1:
             raise ValueError("`mailbox` must be at least 1")

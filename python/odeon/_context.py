@@ -37,7 +37,7 @@ class ReplyTo(Generic[T]):
         self._raw, self._declared = raw, declared
 
     def send(self, reply: T) -> None:
-        """Sends the reply. Under `durable="always"`, it leaves once the actor's changes so far are saved."""
+        """Sends the reply. In a durable actor without `within`, it leaves once the actor's changes so far are saved."""
         self._raw.send(reply)
 
     def fail(self, error: object) -> None:

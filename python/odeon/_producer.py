@@ -25,11 +25,6 @@ def streaming(handler: Method, options: ActorOptions) -> Method:
         raise TypeError(
             f"{handler.__qualname__}: a stream runs on the event loop. Use `async def` and `asyncio.to_thread`"
         )
-    if options.transactional and yields(handler) and not reads:
-        raise TypeError(
-            f"{handler.__qualname__}: the changes of a generator cannot be undone. Mark it with `@odeon.reads`, "
-            "or make the changes in a handler that returns a generator"
-        )
 
     @functools.wraps(handler)
     async def reply(actor: Actor, message: Message[Any]) -> object:
@@ -43,7 +38,7 @@ def streaming(handler: Method, options: ActorOptions) -> Method:
             raise TypeError(f"{handler.__qualname__} has to yield its items, but it returned {type(items).__name__}")
         # Later handlers may change a collection that belongs to the state.
         items = list(items) if isinstance(items, list | dict | set) else items
-        return _Production(actor, type(message), items, awaits_commits=options.always and not reads).source
+        return _Production(actor, type(message), items, awaits_commits=options.durable and options.always and not reads).source
 
     return reply
 

@@ -60,11 +60,11 @@ async def test_reminders_and_deliveries_survive_a_crash(system):
 async def test_a_transaction_undoes_an_exception_and_a_value_of_the_wrong_type(system):
     actor = system.named(Atomic, 1)
     await actor.ask(Note("kept"))
-    for message, why in [
-        (DIVIDE_BY_ZERO, "ZeroDiv"),
-        (call(lambda actor: actor.notes.append(1)), r"Atomic.notes\[1\]"),
+    for message, error, why in [
+        (DIVIDE_BY_ZERO, odeon.Handler, "ZeroDiv"),
+        (call(lambda actor: actor.notes.append(1)), odeon.Decode, r"Atomic.notes\[1\]"),
     ]:
-        with pytest.raises(odeon.Handler, match=why):
+        with pytest.raises(error, match=why):
             await actor.ask(message)
         assert await actor.ask(NOTES) == ["kept"]
 

@@ -11,7 +11,7 @@ import odeon
 from scripted import DIVIDE_BY_ZERO, NOTES, Scripted, awaiting, call
 
 
-class Plain(Scripted, name="endings.plain", durable="always"):
+class Plain(Scripted, name="endings.plain", durable=True, transactional=False):
     async def _hook(self, name):
         if change := HOOK_CHANGES.get((self.ctx.key, name)):
             await change(self)

@@ -43,7 +43,7 @@ class Pollster(odeon.Actor, name="test.pollster", durable="always", transactiona
 
 async def test_every_receiver_answers_once_after_a_crash_and_none_after_a_fan_out_that_is_too_large(system):
     pollster = system.named(Pollster, 1)
-    with pytest.raises(odeon.Handler, match="deliveries of this handler"):
+    with pytest.raises(odeon.TooBig, match="deliveries of this handler"):
         await pollster.ask(Poll(2000))
     await pollster.ask(Poll(1000))
     await system.crash(pollster)

@@ -110,7 +110,7 @@ async def test_a_row_can_have_a_compound_key_and_a_reference(system):
 async def test_a_mistake_is_explained_and_loses_no_row(system, mistake, error):
     room = system.named(Room, 1)
     await fill(room)
-    with pytest.raises(odeon.Handler, match=error):
+    with pytest.raises((odeon.Handler, odeon.Decode), match=error):
         await room.ask(call(mistake))
     await system.crash(room)
     assert await room.ask(awaiting(lambda actor: actor.lines.count(1))) == 999

@@ -274,7 +274,7 @@ async def test_a_rollback_restores_every_kind_of_collection_in_place(system):
 
     await ref.tell(call(lambda actor: actor.ctx.spawn(asyncio.Event().wait())))
     await ref.ask(look)
-    with pytest.raises(odeon.Handler, match="undone"):
+    with pytest.raises(odeon.Decode, match="undone"):
         await ref.ask(call(handler))
     await ref.ask(look)
     assert seen[1][0] == WithBoard.board and list(map(id, seen[0])) == list(map(id, seen[1]))

@@ -25,8 +25,7 @@ fn deployed(hosts: u8) -> Convention {
 fn overfill(agent: &Agent) {
     assert_eq!(value(agent), 0);
     agent.json(&["move", ACTOR, &agent.name]);
-    agent.ask(ACTOR, "Fill", r#"{"bytes": 1100000}"#);
-    assert_eq!(agent.ask(ACTOR, "Raise", r#"{"by": 500}"#), 500);
+    assert_eq!(agent.ask(ACTOR, "Fill", r#"{"bytes": 1100000, "by": 500}"#), 500);
 }
 
 fn value(agent: &Agent) -> Value {

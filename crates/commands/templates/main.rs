@@ -17,7 +17,7 @@ pub struct Counter {
     count: u64,
 }
 
-#[actor("{{name}}.counter", durable = "always")]
+#[actor("{{name}}.counter", durable)]
 impl Counter {
     fn add(&mut self, add: Add) {
         self.count = self.count.saturating_add(add.by);

@@ -48,13 +48,13 @@ pub fn data(attribute: TokenStream, item: TokenStream) -> TokenStream {
 /// | `isolation = "process"` | Runs each actor in its own process. |
 /// | `requires = "gpu >= 1"` | Places the actor only on hosts whose capabilities meet the requirement. |
 /// | `stops = last` | Stops the actor after the others at shutdown, so that they can still send it data while they stop. |
-/// | `durable` | Persists the whole actor as its state, within a second of each change. |
+/// | `durable` | Persists the whole actor as its state. Replies and tells wait for the commit, and a handler that fails is undone. |
 /// | `durable, state = tally` | Persists only the field `tally`. |
-/// | `durable, within = "200ms"` | Saves each change within 200 ms. |
-/// | `durable = "always"` | Commits changes before replying, so that an acknowledged change is never lost. |
+/// | `durable, within = "200ms"` | Replies at once, and saves each change within 200 ms. A handler that fails keeps its changes. |
 /// | `durable, idle = "10m"` | Deactivates the actor after 10 minutes without a message. The next message reactivates it. |
 /// | `durable, expire = "90d"` | Deletes the actor with its state after 90 days without a message. |
-/// | `durable, transactional` | Undoes the changes, deliveries and reminders of a handler that returns an error. |
+/// | `durable, transactional = false` | Keeps the changes of a handler that returns an error. |
+/// | `durable, transactional` | Undoes such a handler even with `within`, and leaves the fields that are not saved as they are. |
 /// | `durable, upgrade_from = Old` | Also loads states that were saved as `Old`, and converts them with `From<Old>`. |
 /// | `durable, upgrade_from = [V1, V2]` | Converts `V1` into `V2`, and `V2` into the current state. |
 /// | `durable, purge = "note"` | Discards a field that earlier versions saved. Also accepts a list. |

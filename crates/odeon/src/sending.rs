@@ -4,20 +4,22 @@ use crate::{
     actor::{Actor, Handler},
     core::{
         AnyCell, Envelope, MailboxEntry, MessageOrigin, ReplyHandle, cell, clock, current,
-        deadlocks::{self, SLOW_AFTER},
+        deadlocks::{self, DeadlockQuery, SLOW_AFTER},
         envelope::{AskPath, TellPath},
         reply::{self, AnySlot, AskFacts, SlotOf},
+        saves::sends::{self, AskTurn},
         timers::{Alarm, Expire},
         workflow::Builtin,
     },
     dynamic::{self, Value},
     error::{Error, TellError},
+    live::watch::WatchRequest,
     message::Message,
     reference::{RawRef, SendRefusal},
     retry::Retry,
     system::SystemInner,
 };
-use odeon_protocol::limits::TELL_WAIT;
+use odeon_protocol::{limits::TELL_WAIT, workflow::WorkflowRequest};
 use std::{
     fmt::{self, Display},
     future::{Future, IntoFuture},
@@ -33,6 +35,8 @@ use std::{
 /// If the receiver is behind, the future waits up to 5 seconds for capacity. It then fails with [`Error::Full`] and returns the
 /// message.
 ///
+/// A durable actor sends the message after the commit of its handler, and not at all if that handler is undone.
+///
 /// If you drop the future before it completes, the message is not sent.
 #[must_use = "the message is not sent unless you `.await` this"]
 pub struct Tell<'a, M: Message> {
@@ -47,6 +51,8 @@ pub struct Tell<'a, M: Message> {
 struct WaitingMessage {
     envelope: Option<Envelope>,
     room: WaitingPlace,
+    /// Set while an ask waits for the earlier commits and messages of its actor.
+    turn: Option<AskTurn>,
 }
 
 /// An entry in the queue of senders that wait for capacity, together with its timeout.
@@ -105,7 +111,7 @@ impl<'a, M: Message> Tell<'a, M> {
         }
         let Some(message) = self.message.take() else { return Ok(()) };
         let envelope = self.by.envelope(message, origin(self.to));
-        match self.to.push(envelope, false, None) {
+        match sends::push(self.to, envelope, false, None) {
             Ok(()) => Ok(()),
             Err(SendRefusal::Full(envelope, _)) => Err(full(self.to, envelope)),
             Err(SendRefusal::Refused(error, envelope)) => Err(given_back(error, envelope)),
@@ -160,7 +166,9 @@ impl<M: Message> Tell<'_, M> {
             },
             (None, None) => return Poll::Pending,
         };
-        let Err(kept) = self.to.push(envelope, false, Some((&mut key, cx.waker()))) else { return Poll::Ready(Ok(())) };
+        let Err(kept) = sends::push(self.to, envelope, false, Some((&mut key, cx.waker()))) else {
+            return Poll::Ready(Ok(()));
+        };
         self.waiting.get_or_insert_default().room.key = key;
         self.keep(kept, cx)
     }
@@ -260,6 +268,9 @@ impl<A, M: Message> Ask<A, M> {
             mailbox.deliver();
         } else {
             let envelope = self.by.envelope(take_unsent(&mut self.message), handle, origin(&self.to));
+            if current::holds_sends() {
+                self.unsent = take_turn(&envelope);
+            }
             send_ask(&self.to, envelope, &mut self.unsent, cx)?;
         }
         let slow_at = now + const { SLOW_AFTER.as_nanos() as u64 };
@@ -347,14 +358,39 @@ impl<A, M: Message> Future for Ask<A, M> {
     }
 }
 
-/// Sends an ask. If there is no capacity, the envelope is stored in `unsent`.
+/// Puts an ask behind what its durable actor has changed and sent. The runtime's own asks reveal nothing that is not committed.
+#[inline(never)]
+fn take_turn(envelope: &Envelope) -> Option<Box<WaitingMessage>> {
+    let is_from_user = match envelope.get::<Builtin>() {
+        Some(Builtin(request)) => matches!(request, WorkflowRequest::Keyed { .. } | WorkflowRequest::Wake),
+        None => !envelope.is::<WatchRequest>() && !envelope.is::<DeadlockQuery>(),
+    };
+    let turn = is_from_user.then(AskTurn::take)??;
+    Some(Box::new(WaitingMessage { envelope: None, room: WaitingPlace::default(), turn: Some(turn) }))
+}
+
+/// Sends an ask. If it has to wait for its turn or for capacity, the envelope is stored in `unsent`.
 fn send_ask(
     to: &RawRef,
     envelope: Envelope,
     unsent: &mut Option<Box<WaitingMessage>>,
     cx: &Context<'_>,
 ) -> Result<(), Box<Error>> {
-    let mut key = unsent.as_ref().and_then(|unsent| unsent.room.key);
+    let mut key = None;
+    if let Some(waiting) = unsent {
+        match waiting.turn.as_ref().map_or(Poll::Ready(Ok(())), |turn| turn.poll(cx.waker())) {
+            Poll::Ready(Ok(())) => waiting.turn = None,
+            Poll::Ready(Err(error)) => {
+                disarm(envelope);
+                return Err(Box::new(error));
+            }
+            Poll::Pending => {
+                waiting.envelope = Some(envelope);
+                return Ok(());
+            }
+        }
+        key = waiting.room.key;
+    }
     match to.push(envelope, false, Some((&mut key, cx.waker()))) {
         Ok(()) => *unsent = None,
         Err(SendRefusal::Full(envelope, cell)) => {

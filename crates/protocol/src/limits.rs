@@ -273,6 +273,12 @@ pub const STDERR_KEPT_BYTES: usize = 64 << 10;
 /// The maximum number of runner threads that are added to replace blocked ones.
 pub const SPARE_RUNNERS_MAX: usize = 64;
 
+/// The maximum size of the tells and publications of one handler of a durable actor, which wait for its commit.
+pub const HANDLER_SENDS_BYTES_MAX: usize = 64 << 20;
+/// A durable actor takes no message while this many of its tells and publications wait for a commit or for room.
+pub const SEND_QUEUE_ITEMS: usize = 4096;
+/// See [`SEND_QUEUE_ITEMS`].
+pub const SEND_QUEUE_BYTES: usize = 8 << 20;
 /// The default timeout of `tell` and of placement.
 pub const TELL_WAIT: Duration = Duration::from_secs(5);
 /// The default timeout of `ask`.

@@ -41,8 +41,10 @@ pub enum Fault {
     SavedByOne,
     /// A replica counts toward quorums before it is filled.
     CopyCountsUnfilled,
-    /// An actor with `durable = "always"` replies without waiting for the save.
+    /// A durable actor replies without waiting for the save.
     AnswerBeforeSave,
+    /// A durable actor tells and publishes without waiting for the save.
+    SendBeforeSave,
     /// An actor moves or stops without a last save.
     NoLastSave,
     /// A barrier completes before the replies that wait for a save.
@@ -115,7 +117,7 @@ pub const OF_LEASES: [Fault; 7] = [
 ];
 
 /// The faults in durable actors.
-pub const OF_DURABLE_ACTORS: [Fault; 2] = [Fault::AnswerBeforeSave, Fault::NoLastSave];
+pub const OF_DURABLE_ACTORS: [Fault; 3] = [Fault::AnswerBeforeSave, Fault::SendBeforeSave, Fault::NoLastSave];
 
 /// The faults in deactivated actors.
 pub const OF_TIERS: [Fault; 2] = [Fault::EpochsNotReserved, Fault::ReloadsAnySave];

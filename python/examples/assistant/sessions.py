@@ -67,7 +67,7 @@ class Completed(odeon.Message[None], internal=True):
     error: str | None = None
 
 
-class Session(odeon.Actor, name="assistant.session", durable="always"):
+class Session(odeon.Actor, name="assistant.session", durable=True):
     turns: odeon.Table[int, Turn] = odeon.Table()
     unanswered: Turn | None = None
 

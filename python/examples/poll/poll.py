@@ -55,7 +55,7 @@ class Heartbeat(odeon.Message[None]):
     """A timer tick."""
 
 
-class Question(odeon.Actor, name="poll.question", durable="always", state="tally", idle="10m"):
+class Question(odeon.Actor, name="poll.question", durable=True, state="tally", idle="10m"):
     tally: Tally
 
     def __init__(self, question: str) -> None:

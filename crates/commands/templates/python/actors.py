@@ -14,7 +14,7 @@ class Count(BaseModel, odeon.Message[int], idempotent=True):
     """Returns the count."""
 
 
-class Counter(odeon.Actor, name="{{name}}.counter", durable="always"):
+class Counter(odeon.Actor, name="{{name}}.counter", durable=True):
     """Each key has one counter in the cluster. A change is saved before its reply is sent."""
 
     count: int = 0

@@ -78,7 +78,7 @@ impl From<RecentLines> for Room {
     }
 }
 
-#[actor("chat.room", durable, idle = "10m", upgrade_from = RecentLines)]
+#[actor("chat.room", durable, transactional, idle = "10m", upgrade_from = RecentLines)]
 impl Room {
     fn started(&mut self, ctx: &mut Context<Self>) {
         self.announce_soon(ctx);

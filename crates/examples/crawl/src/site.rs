@@ -52,7 +52,7 @@ struct Run {
     is_storing: bool,
 }
 
-#[actor("crawl.site", durable, state = pace)]
+#[actor("crawl.site", durable, within = "1s", state = pace)]
 impl Site {
     async fn crawl(&mut self, CrawlSite { site, plan }: CrawlSite, ctx: &mut Context<Self>) -> odeon::Result<Deferred> {
         let run = match &mut self.run {

@@ -63,7 +63,7 @@ pub(crate) struct Aircraft {
     quiet: Option<Timer>,
 }
 
-#[actor("flights.aircraft", durable = "always", state = log, upgrade_from = ListLog)]
+#[actor("flights.aircraft", durable, state = log, upgrade_from = ListLog)]
 impl Aircraft {
     fn started(&mut self, ctx: &mut Context<Self>) {
         self.rest_later(ctx);

@@ -103,7 +103,7 @@ impl From<MapFleet> for Fleet {
     }
 }
 
-#[actor("flights.fleet", durable = "always", upgrade_from = MapFleet)]
+#[actor("flights.fleet", durable, upgrade_from = MapFleet)]
 impl Fleet {
     async fn report(&mut self, report: Report) {
         for (key, difference) in report.differences {

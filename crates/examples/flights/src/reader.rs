@@ -24,7 +24,7 @@ pub(crate) struct Reader {
     flights: Vec<Flight>,
 }
 
-#[actor("flights.reader", durable = "always", state = offset, idle = "1m", blocking, transactional)]
+#[actor("flights.reader", durable, state = offset, idle = "1m", blocking, transactional)]
 impl Reader {
     fn read_on(&mut self, source: ReadOn, ctx: &mut Context<Self>) -> odeon::Result<(usize, usize)> {
         if self.flights.is_empty() {

@@ -66,7 +66,7 @@ impl From<ListSchedule> for Schedule {
     }
 }
 
-#[actor("flights.schedule", durable = "always", idle = "1m", upgrade_from = ListSchedule)]
+#[actor("flights.schedule", durable, idle = "1m", upgrade_from = ListSchedule)]
 impl Schedule {
     async fn update(&mut self, update: Update, ctx: &mut Context<Self>) {
         let mut changes = BTreeMap::<String, Vec<_>>::new();

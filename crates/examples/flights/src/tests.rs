@@ -17,7 +17,7 @@ struct Publish(Vec<Event>);
 #[derive(Default)]
 struct Source {}
 
-#[actor("test.source", durable = "always")]
+#[actor("test.source", durable)]
 impl Source {
     fn publish(&mut self, Publish(events): Publish, ctx: &mut Context<Self>) {
         collate(ctx, events);

@@ -15,7 +15,7 @@ pub struct Question {
     entry: Entry,
     announcer: Announcer,
 }
-#[actor("poll.question", durable = "always", state = tally, idle = "10m")] // the tally outlives its host
+#[actor("poll.question", durable, state = tally, idle = "10m")] // the tally outlives its host
 impl Question {
     fn start(id: String) -> odeon::Result<Self> {
         Ok(Self { tally: Tally::default(), entry: Entry::new(id), announcer: Announcer::default() })

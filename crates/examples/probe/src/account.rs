@@ -35,7 +35,7 @@ macro_rules! version {
                 $($($more)*)?
             }
 
-            #[actor($($options)*, durable = "always")]
+            #[actor($($options)*, durable)]
             impl Account {
                 fn start(_: Owner) -> Self {
                     Self::default()

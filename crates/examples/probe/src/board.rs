@@ -4,8 +4,8 @@
 
 macro_rules! boards {
     () => {
-        boards!(Board, "probe.board", durable = "always", state = table, idle = "10m");
-        boards!(LazyBoard, "probe.board.lazy", durable, state = table, idle = "10m");
+        boards!(Board, "probe.board", durable, state = table, idle = "10m");
+        boards!(LazyBoard, "probe.board.lazy", durable, within = "1s", state = table, idle = "10m");
         boards!(PlainBoard, "probe.board.plain");
 
         /// The worker with the boards of this version.

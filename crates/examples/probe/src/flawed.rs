@@ -20,7 +20,7 @@ struct CrashingBoard {
     scores: u64,
 }
 
-#[actor("probe.board", durable = "always")]
+#[actor("probe.board", durable)]
 impl CrashingBoard {
     fn score(&self, score: v1::Score) -> v1::Standing {
         assert!(score.points == 0, "no points were expected");
@@ -36,7 +36,7 @@ struct SubtleBoard {
     points: BTreeMap<String, u64>,
 }
 
-#[actor("probe.board", durable = "always")]
+#[actor("probe.board", durable)]
 impl SubtleBoard {
     async fn started(&mut self) {
         let flaw = std::env::args().next_back();

@@ -81,7 +81,7 @@ pub struct Desk {
 
 const HOUR: Duration = Duration::from_secs(3600);
 
-#[actor("probe.desk", durable = "always")]
+#[actor("probe.desk", durable)]
 impl Desk {
     fn started(&mut self, ctx: &mut Context<Self>) {
         ctx.every(HOUR, Tidy);

@@ -36,7 +36,7 @@ macro_rules! version {
                 entries: Table<u64, Entry>,
             }
 
-            #[actor("probe.journal", durable = "always", idle = "10s")]
+            #[actor("probe.journal", durable, idle = "10s")]
             impl Journal {
                 fn append(&mut self, Append(count): Append) -> u64 {
                     (self.next..self.next + count).for_each(|key| self.rewrite(Rewrite(key)));

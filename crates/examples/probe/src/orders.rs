@@ -42,7 +42,7 @@ struct Order {
     outcomes: Vec<String>,
 }
 
-#[actor("probe.order", durable = "always", transactional, idle = "10s")]
+#[actor("probe.order", durable, transactional, idle = "10s")]
 impl Order {
     fn pay(&mut self, Pay { number }: Pay, ctx: &mut Context<Self>) {
         if self.last.replace(number) != Some(number) {
@@ -116,5 +116,5 @@ struct WithoutTask {
     outcomes: Vec<String>,
 }
 
-#[actor("probe.order", durable = "always")]
+#[actor("probe.order", durable)]
 impl WithoutTask {}

@@ -103,7 +103,7 @@ async fn toil(Toil { millis, poison }: Toil) {
     tokio::time::sleep(Duration::from_millis(millis)).await;
 }
 
-#[actor("probe.hub", durable = "always", idle = "1s")]
+#[actor("probe.hub", durable, idle = "1s")]
 impl Hub {
     fn started(&mut self) -> odeon::Result {
         if Path::new(&self.blocker).exists() { Err(Error::other("the hub is blocked")) } else { Ok(()) }
@@ -203,7 +203,7 @@ struct Saver {
     padding: String,
 }
 
-#[actor("probe.saver", durable = "always")]
+#[actor("probe.saver", durable)]
 impl Saver {
     async fn toil(&mut self, work: Toil) {
         toil(work).await;

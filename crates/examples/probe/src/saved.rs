@@ -56,6 +56,9 @@ pub struct Savings {
 pub struct Fill {
     /// The number of bytes to add.
     pub bytes: u32,
+    /// How much the same handler adds to the value.
+    #[serde(default)]
+    pub by: i64,
 }
 
 /// A counter that is saved within a second.
@@ -89,13 +92,13 @@ macro_rules! counter {
 
             fn fill(&mut self, fill: Fill) -> i64 {
                 self.savings.filling = vec![1; fill.bytes as usize];
+                self.savings.value += fill.by;
                 self.savings.value
             }
 
             async fn overfill(&mut self, _: Overfill) -> i64 {
                 tokio::time::sleep(std::time::Duration::from_secs(2)).await;
-                self.savings.value += 500;
-                self.fill(Fill { bytes: 1_100_000 })
+                self.fill(Fill { bytes: 1_100_000, by: 500 })
             }
 
             fn stall(&mut self, _: Stall) {
@@ -110,5 +113,5 @@ macro_rules! counter {
     };
 }
 
-counter!(Saved, "probe.saved", durable, state = savings, idle = "10s");
-counter!(Careful, "probe.careful", durable = "always", state = savings, idle = "10s");
+counter!(Saved, "probe.saved", durable, within = "1s", state = savings, idle = "10s");
+counter!(Careful, "probe.careful", durable, state = savings, idle = "10s");

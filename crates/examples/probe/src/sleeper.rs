@@ -42,7 +42,7 @@ pub struct Sleeper {
     stops: u64,
 }
 
-#[actor("probe.sleeper", durable = "always", idle = "200ms")]
+#[actor("probe.sleeper", durable, idle = "200ms")]
 impl Sleeper {
     fn bump(&mut self, _: Bump, ctx: &mut Context<Self>) -> Instance {
         self.count += 1;

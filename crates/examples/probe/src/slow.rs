@@ -60,7 +60,7 @@ struct Thinker {
     version: String,
 }
 
-#[actor("probe.thinker", durable = "always", idle = "1s")]
+#[actor("probe.thinker", durable, idle = "1s")]
 impl Thinker {
     fn started(&mut self) {
         self.version = argument(2);

@@ -46,7 +46,7 @@ struct Survey {
     wrong: u64,
 }
 
-#[actor("probe.survey", durable = "always", transactional)]
+#[actor("probe.survey", durable, transactional)]
 impl Survey {
     fn begin(&mut self, Begin { questions, respondents, bytes }: Begin, ctx: &mut Context<Self>) {
         self.respondents = respondents;
@@ -73,7 +73,7 @@ struct Respondent {
     answered: u64,
 }
 
-#[actor("probe.respondent", durable = "always", idle = "2s")]
+#[actor("probe.respondent", durable, idle = "2s")]
 impl Respondent {
     fn question(&mut self, Question { number, .. }: Question, ctx: &mut Context<Self>) {
         ctx.deliver(&ctx.named::<Survey>("a"), Answer { number, earlier: self.answered });

@@ -37,7 +37,7 @@ pub struct Payer {
     returned: u64,
 }
 
-#[actor("probe.payer", durable = "always", transactional, idle = "5s")]
+#[actor("probe.payer", durable, transactional, idle = "5s")]
 impl Payer {
     /// `to` is a global name.
     fn transfer(&mut self, Transfer { to, amount }: Transfer, ctx: &mut Context<Self>) {
@@ -107,7 +107,7 @@ pub struct Alarm {
     late_ms: u64,
 }
 
-#[actor("probe.alarm", durable = "always", idle = "1s")]
+#[actor("probe.alarm", durable, idle = "1s")]
 impl Alarm {
     fn set_alarm(&mut self, set: SetAlarm, ctx: &mut Context<Self>) {
         ctx.remind_at("ring", time(set.at), Ring(set));

@@ -43,7 +43,7 @@ pub struct Account {
     cents: u64,
 }
 
-#[actor("shop.account", durable = "always", transactional, idle = "10m")]
+#[actor("shop.account", durable, idle = "10m")]
 impl Account {
     fn deposit(&mut self, deposit: Deposit) -> Result<(), &'static str> {
         self.cents = self.cents.checked_add(deposit.cents).ok_or("the balance would be too large")?;

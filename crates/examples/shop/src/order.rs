@@ -108,7 +108,7 @@ pub struct Order {
     receipt: Option<String>,
 }
 
-#[actor("shop.order", durable = "always", transactional, idle = "1m", expire = "90d")]
+#[actor("shop.order", durable, idle = "1m", expire = "90d")]
 impl Order {
     fn place(&mut self, details: Place, ctx: &mut Context<Self>) -> Result<(), String> {
         self.advance(Status::New, Status::Reserving)?;

@@ -33,7 +33,7 @@ pub struct Stock {
     available: u32,
 }
 
-#[actor("shop.stock", durable = "always", transactional, idle = "10m")]
+#[actor("shop.stock", durable, idle = "10m")]
 impl Stock {
     fn restock(&mut self, restock: Restock) -> Result<(), &'static str> {
         self.available = self.available.checked_add(restock.count).ok_or("the stock would be too large")?;

@@ -13,7 +13,7 @@ pub(super) fn write(options: &ActorOptions, block: &Block) -> TokenStream {
     let (actor, name) = (block.actor(), block.actor_name());
     let calls = format_ident!("{name}Calls");
     let implementations =
-        block.handlers.iter().map(|handler| implementation(handler, actor, options.durable.is_transactional));
+        block.handlers.iter().map(|handler| implementation(handler, actor, options.durable.at.is_some()));
     let methods = block.handlers.iter().map(|handler| method(handler, actor));
     let (title, table) = (
         format!("The methods of references to `{name}`, which is the actor type `{}`.", options.name),
@@ -48,7 +48,7 @@ pub(super) fn write(options: &ActorOptions, block: &Block) -> TokenStream {
     }
 }
 
-fn implementation(handler: &HandlerFunction, actor: &Type, is_transactional: bool) -> TokenStream {
+fn implementation(handler: &HandlerFunction, actor: &Type, is_durable: bool) -> TokenStream {
     let HandlerFunction { name, is_async, reads, message, ctx, output, .. } = handler;
     let reads_constant = reads.then(|| {
         quote!(
@@ -61,16 +61,17 @@ fn implementation(handler: &HandlerFunction, actor: &Type, is_transactional: boo
     let given = syn::Ident::new("message", located(message.span()));
     let (passed, wait) = (passed(*ctx), awaited(*is_async, name.span()));
     let call = quote_spanned!(located(name.span())=> Self::#name(self, #given, #passed)#wait);
-    let outcome = quote_spanned! {located(output_span(output, name.span()))=>
-        ::odeon::IntoOutcome::<<#message as ::odeon::Message>::Reply, _>::into_outcome(#call)
-    };
-    let outcome = match is_transactional {
-        false => outcome,
-        true => quote_spanned! {located(name.span())=>
-            let transaction = ::odeon::hidden::Transaction::begin(self, #context, #reads);
+    let returned = located(output_span(output, name.span()));
+    let outcome = if is_durable {
+        let transaction = syn::Ident::new("transaction", Span::call_site());
+        let outcome = quote_spanned!(returned=> #transaction.outcome::<<#message as ::odeon::Message>::Reply>(#call));
+        quote_spanned! {located(name.span())=>
+            let #transaction = ::odeon::hidden::Transaction::begin(self, #context, #reads);
             let outcome = #outcome;
-            transaction.end(self, #context, outcome)
-        },
+            #transaction.end(self, #context, <#message as ::odeon::Message>::NAME, outcome)
+        }
+    } else {
+        quote_spanned!(returned=> ::odeon::IntoOutcome::<<#message as ::odeon::Message>::Reply, _>::into_outcome(#call))
     };
     let interface = quote_spanned!(located(message.span())=> ::odeon::Handler<#message>);
     let handle = quote_spanned! {located(name.span())=>

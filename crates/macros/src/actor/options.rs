@@ -36,8 +36,8 @@ pub(crate) struct DurableOptions {
     pub(crate) upgrades: Vec<Vec<syn::Type>>,
     /// The generated builder calls on `Durable`.
     pub(crate) calls: TokenStream,
-    /// Whether each handler is undone if it fails.
-    pub(crate) is_transactional: bool,
+    /// Whether it is `durable = "always"`, which overrides `within`.
+    is_always: bool,
     /// The first option that requires `durable`, and the first that conflicts with it.
     only_with: Option<Ident>,
     not_with: Option<Ident>,
@@ -54,6 +54,9 @@ impl ActorOptions {
         let read = |input: ParseStream<'_>| options.read(input, errors);
         let parsed = read.parse2(attribute);
         errors.take(parsed);
+        if options.durable.is_always {
+            options.durable.calls.extend(quote!(.always()));
+        }
         options.was.iter().for_each(|name| check_name(name, errors));
         match &options.durable {
             DurableOptions { at: None, only_with: Some(word), .. } => {
@@ -122,8 +125,8 @@ impl ActorOptions {
                 return Err(meta.error(
                     "unknown option. The options of `#[actor]` are `on_stop = dormant`, `restart(max = 3, within = \"10s\")`, \
                      `troupe(max = 16, idle = 2)`, `mailbox = 256`, `blocking`, `isolation = \"process\"`, \
-                     `requires = \"gpu >= 1\"`, `stops = last`, `durable`, `durable = \"always\"`, `state = field`, \
-                     `within = \"200ms\"`, `idle = \"10m\"`, `expire = \"90d\"`, `transactional`, \
+                     `requires = \"gpu >= 1\"`, `stops = last`, `durable`, `state = field`, \
+                     `within = \"200ms\"`, `idle = \"10m\"`, `expire = \"90d\"`, `transactional = false`, \
                      `upgrade_from = OldState`, `purge = \"field\"`, \
                      `was = \"old.name\"`, `stateless`",
                 ));
@@ -145,16 +148,17 @@ impl DurableOptions {
             if meta.input.peek(Token![=]) {
                 let mode: syn::Lit = value(meta)?;
                 if !matches!(&mode, syn::Lit::Str(mode) if mode.value() == "always") {
-                    let text = "write `durable` to save changes within a second, or `durable = \"always\"` to save before each reply";
+                    let text = "write `durable` to save before each reply, or `durable, within = \"1s\"` to reply at once and save later";
                     return Err(syn::Error::new_spanned(mode, text));
                 }
-                self.calls.extend(quote!(.always()));
+                self.is_always = true;
             }
             return Ok(());
         }
         self.only_with = self.only_with.take().or_else(|| meta.path.get_ident().cloned());
         if word == "transactional" {
-            self.is_transactional = true;
+            let is_transactional = !meta.input.peek(Token![=]) || value::<syn::LitBool>(meta)?.value;
+            self.calls.extend(quote!(.transactional(#is_transactional)));
             return Ok(());
         }
         if word == "upgrade_from" {

@@ -6,10 +6,10 @@ mod workflow;
 use crate::{
     actor::{Actor, Deferred, Forwarded, Handler, Outcome, Reply},
     core::{
-        ActorType, CellPtr, Envelope, MessageOrigin, ReplyHandle, ReplyTo, cell, clock, current,
+        ActorType, CellPtr, Envelope, MessageOrigin, ReplyHandle, ReplyTo, clock, current,
         envelope::{AskPath, TellPath},
         pipe::Pipe,
-        saves::{LazyDeferral, SavePoint},
+        saves::{LazyDeferral, SavePoint, sends},
         timers, wire,
     },
     error::Result,
@@ -234,6 +234,7 @@ impl<A: Actor> Context<A> {
     where
         F: Future<Output = ()> + Send + 'static,
     {
+        self.cell.head().saves.iter().for_each(|saves| saves.note_spawn());
         untyped::own_task(self.cell.head(), &untyped::spawn(self.cell.shared_any(), Box::pin(future)));
     }
 
@@ -256,7 +257,7 @@ impl<A: Actor> Context<A> {
 
     /// Stops this actor gracefully, after it has handled the messages that are already in its mailbox.
     pub fn stop(&mut self) {
-        cell::end(&self.cell.shared_any(), false);
+        sends::stop_self(&self.cell.shared_any());
     }
 
     /// Sends `message` to another actor, whose reply becomes the reply to the current message.
@@ -267,8 +268,7 @@ impl<A: Actor> Context<A> {
     /// returned with [`Error::Full`](crate::Error::Full) if tens of thousands of messages are already queued. To apply backpressure instead, use
     /// `to.tell(message).await`.
     ///
-    /// With `durable = "always"`, the message is still sent immediately, but the other actor's reply reaches the caller only after the
-    /// changes that this actor made before the call are committed.
+    /// A durable actor sends the message after the commit of this handler, unless its type has `within`.
     pub fn forward<B, M>(&mut self, to: &ActorRef<B>, message: M) -> Forwarded
     where
         B: Handler<M>,
@@ -309,15 +309,15 @@ impl<A: Actor> Context<A> {
 
     /// Saves the current state of this durable actor immediately: `ctx.save(self).await?`.
     ///
-    /// The returned future completes once the state is persisted. If you do not call this method, changes are saved automatically
-    /// within the interval that the actor type declares.
+    /// The returned future completes once the state is persisted. If the handler fails later, it is undone only to this point,
+    /// and its delivery, reminder or task outcome counts as handled. Without this method, changes are saved after the handler.
     ///
     /// In `start`, the stored state has not been loaded yet, so the future completes at once. The save then follows the load, and the
     /// actor does not start if it fails.
     ///
     /// # Errors
     ///
-    /// Returns `Error::Other` if the actor type is not durable or is `transactional`, or if the actor has no global name. If the state cannot be persisted,
+    /// Returns `Error::Other` if the actor type is not durable, or if the actor has no global name. If the state cannot be persisted,
     /// returns the cause, for example `Error::NoQuorum`.
     pub fn save(&self, actor: &A) -> impl Future<Output = Result> + Send + use<A> {
         untyped::save(&self.cell.shared_any(), actor, SavePoint::MidHandler)

@@ -7,9 +7,9 @@ use crate::{
         cell::Head,
         current,
         envelope::{AskPath, TellPath},
-        saves::SavePoint,
+        saves::{SavePoint, sends},
         scratch::panic_text,
-        workflow::{self, Change},
+        workflow::{self, Change, transaction},
     },
     error::{Error, Result},
     message::Message,
@@ -44,7 +44,7 @@ pub(crate) fn forward<M: Message>(head: &Head, to: &RawRef, message: M, (tell, a
         Some(_) => ask.envelope(message, handle, origin),
         None => tell.envelope(message, origin),
     };
-    match to.push(envelope, true, None) {
+    match sends::push(to, envelope, true, None) {
         Ok(()) => {}
         Err(SendRefusal::Full(envelope, _)) => {
             head.system.give_back(to.address(), envelope, &Error::Full(to.to_string()))
@@ -61,13 +61,14 @@ pub(crate) fn save(
     let head = cell.head();
     let (waiter, saved) = oneshot::channel();
     match &head.saves {
-        Some(saves) if saves.workflow.is_in_transaction() => {
-            let text =
-                format!("{} is transactional, so its handlers cannot save a part of their changes", head.label());
-            drop(waiter.send(Err(Error::other(text))));
-        }
         Some(saves) if saves.postpone_until_loaded() => drop(waiter.send(Ok(()))),
-        Some(saves) => saves.save(cell, head.write_state(actor), point, Some(waiter)),
+        Some(saves) if point == SavePoint::AfterHandler => {
+            saves.save(cell, head.write_state(actor), point, Some(waiter))
+        }
+        Some(saves) => match transaction::set_save_point(head, saves, actor) {
+            Ok(()) => saves.save(cell, head.write_state(actor), point, Some(waiter)),
+            Err(error) => drop(waiter.send(Err(error))),
+        },
         None if head.kind.durable().is_none() => {
             let text = format!("cannot save the state of {}, because its type is not durable", head.label());
             drop(waiter.send(Err(Error::other(text))));

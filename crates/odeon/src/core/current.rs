@@ -202,7 +202,18 @@ pub(crate) fn is_named() -> bool {
     head().is_some_and(|head| head.identity.is_some())
 }
 
-/// Makes the slot's outcome wait for the running actor's changes, if that actor is `durable = "always"`.
+/// Returns whether an actor is running whose messages wait for its commits.
+#[inline(always)]
+pub(crate) fn holds_sends() -> bool {
+    head().is_some_and(|head| head.saves.as_ref().is_some_and(|saves| saves.policy.always))
+}
+
+/// Returns whether the running code is a handler or hook, and not a task.
+pub(crate) fn is_in_handler() -> bool {
+    RUNNING.get().handler
+}
+
+/// Makes the slot's outcome wait for the running actor's changes, if that actor's replies wait for its commits.
 #[inline]
 pub(crate) fn hold(slot: Arc<dyn AnySlot>) -> Arc<dyn AnySlot> {
     match head().and_then(Head::always_saves) {

@@ -175,7 +175,7 @@ impl ReplyHandle {
         if current::is_named() { answer_as_named(slot, reply) } else { answer(&*slot, reply) }
     }
 
-    /// Makes the outcome wait for the running actor's changes, if that actor is `durable = "always"`.
+    /// Makes the outcome wait for the running actor's changes, if that actor's replies wait for its commits.
     #[cold]
     pub(crate) fn held(mut self) -> Self {
         Self(self.0.take().map(current::hold))

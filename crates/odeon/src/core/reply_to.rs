@@ -27,7 +27,7 @@ use std::{
 /// You can store it in the actor, move it into a task, or send it to another actor in a message. If it is dropped without a reply, the
 /// asker receives an error.
 ///
-/// If an actor with `durable = "always"` deferred the reply, the asker receives the reply or the error only after the changes that the
+/// If a durable actor without `within` deferred the reply, the asker receives the reply or the error only after the changes that the
 /// actor has made by then are committed.
 pub struct ReplyTo<R> {
     handle: ReplyHandle,

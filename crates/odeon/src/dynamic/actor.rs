@@ -9,7 +9,7 @@ use super::{
 use crate::{
     actor::{Actor, Handler, HandlerTable, Outcome},
     context::{Context, untyped},
-    core::{AnyCell, cell::Head, current, workflow::Transaction},
+    core::{AnyCell, cell::Head, current, workflow::transaction},
     error::{Error, Result},
     live::runtime_actor::NoCalls,
     schema::Schema,
@@ -156,19 +156,25 @@ impl DynamicActor {
         }
     }
 
-    fn begin_transaction(&self, head: &Head, kind: &MessageType) {
-        Transaction::open(head);
-        if let Some(changes) = self.context.as_ref().and_then(ActorContext::task_changes).filter(|_| !reads(head, kind))
-        {
-            let has_tasks = head.extra.lock().as_ref().is_some_and(|extra| extra.has_tasks());
-            changes.begin_transaction(Checkpoint::new(&*self.instance, has_tasks));
+    /// Returns whether the handler runs in a transaction.
+    fn begin_transaction(&self, head: &Head, kind: &MessageType) -> bool {
+        let Some(changes) = self.context.as_ref().and_then(ActorContext::task_changes) else { return false };
+        let is_open = transaction::open(head, self, reads(head, kind), true);
+        if is_open {
+            changes.begin_transaction(head, &*self.instance);
         }
+        is_open
     }
 
-    fn end_transaction(&mut self, head: &Head, outcome: Outcome<Value>) -> Outcome<Value> {
-        let checkpoint = self.context.as_ref().and_then(|context| context.task_changes()?.take_checkpoint());
-        let undo = checkpoint.map(|checkpoint| move |actor: &mut Self| checkpoint.restore(&*actor.instance));
-        Transaction::close(head, self, outcome, undo)
+    fn end_transaction(&mut self, head: &Head, kind: &MessageType, outcome: Outcome<Value>) -> Outcome<Value> {
+        let mut of_tasks = self.context.as_ref().and_then(|context| context.task_changes()?.take_checkpoint());
+        let instance = self.instance.clone();
+        let mut restore = |_: &mut dyn Any, fields| {
+            of_tasks.take().map_or_else(|| Checkpoint::new(head, fields), |kept| *kept).restore(&*instance)
+        };
+        let failure = if let Outcome::Failed(text) = &outcome { Some(text.as_str()) } else { None };
+        let refusal = transaction::close(head, self, kind.name, failure, &mut restore);
+        refusal.map_or(outcome, |error| transaction::refuse(head, kind.name, error))
     }
 }
 
@@ -228,7 +234,7 @@ impl Actor for DynamicActor {
 
 impl Handler<DynamicMessage> for DynamicActor {
     async fn handle(&mut self, message: DynamicMessage, ctx: &mut Context<Self>) -> Outcome<Value> {
-        let (kind, actor_type) = (message.kind, ctx.cell().head().kind);
+        let kind = message.kind;
         // All dynamic replies have one `TypeId`, so the slot of a forwarded ask would accept a reply of any schema.
         let expected = current::reply_fingerprint(ctx.cell().head());
         if expected.is_some_and(|expected| expected != kind.reply.fingerprint && expected != Value::FINGERPRINT) {
@@ -237,10 +243,7 @@ impl Handler<DynamicMessage> for DynamicActor {
                 kind.name
             ));
         }
-        let is_transactional = DynamicClass::of(actor_type).is_transactional;
-        if is_transactional {
-            self.begin_transaction(ctx.cell().head(), kind);
-        }
+        let is_in_transaction = self.begin_transaction(ctx.cell().head(), kind);
         let mut failure = None;
         let outcome = match self.run(Event::Message(message), Some(kind)).await {
             Ok((reply, None)) => Outcome::Reply(Value::Typed(kind.reply, reply)),
@@ -256,7 +259,14 @@ impl Handler<DynamicMessage> for DynamicActor {
             Err(error) => Outcome::Failed(failure.insert(error).to_string()),
         };
         let head = ctx.cell().head();
-        let outcome = if is_transactional { self.end_transaction(head, outcome) } else { outcome };
+        let outcome = if is_in_transaction {
+            self.end_transaction(head, kind, outcome)
+        } else {
+            transaction::end_unopened(head);
+            outcome
+        };
+        // An undo may have failed the ask already.
+        let failure = failure.filter(|_| matches!(outcome, Outcome::Failed(_)));
         match failure.filter(|_| expected.is_some()) {
             Some(error) => fail_ask(head, kind, error),
             None => outcome,

@@ -11,10 +11,10 @@ use crate::{
     context::untyped,
     core::{
         AnyCell, MessageOrigin,
-        cell::{self, Head},
+        cell::Head,
         clock,
         pipe::Pipe,
-        saves::{ActorSaves, SavePoint},
+        saves::{ActorSaves, SavePoint, sends},
         timers,
         types::unsupported,
         workflow::{self, Change},
@@ -186,7 +186,7 @@ impl ActorContext {
     }
 
     pub fn stop(&self) -> Result {
-        self.cell().map(|cell| cell::end(cell, false))
+        self.cell().map(sends::stop_self)
     }
 
     /// Converts a message to the type that this actor's handler takes.
@@ -257,7 +257,13 @@ impl ActorContext {
     pub fn save(&self) -> Result<impl Future<Output = Result> + Send + use<>> {
         let instance = self.turn("save")?.message.and(self.instance());
         let instance = instance.ok_or_else(|| self.misused("save", "only works in a handler"))?;
-        Ok(untyped::save(&self.0.cell, &DynamicActor::view(instance), SavePoint::MidHandler))
+        let (before, _) = self.saves("save").map_or((0, 0), ActorSaves::versions);
+        let saved = untyped::save(&self.0.cell, &DynamicActor::view(instance.clone()), SavePoint::MidHandler);
+        // A refused save begins no new version, and leaves the checkpoint where it is.
+        if self.saves("save").is_ok_and(|saves| saves.versions().0 > before) {
+            self.task_changes().iter().for_each(|changes| changes.note_save(self.head(), &*instance));
+        }
+        Ok(saved)
     }
 
     /// `due` is the time since 1970. The reminder repeats unless `period` is zero.

@@ -82,7 +82,7 @@ impl DeferredReply {
     fn hold(&self, reply_to: ReplyTo<Value>, awaits_commit: bool) -> ReplyTo<Value> {
         let Some(saves) = &self.actor.head().saves else { return reply_to };
         if self.actor.running_turn().is_none() {
-            saves.may_change_unasked();
+            saves.may_change();
             cell::signal(self.actor.any_cell(), SAVE_DUE);
         }
         if !awaits_commit {
@@ -100,7 +100,7 @@ impl DeferredReply {
     }
 }
 
-/// The deferred replies of an instance under `durable = "always"`. They cannot succeed after its end, because nothing is saved then.
+/// The deferred replies of an instance whose replies wait for its commits. They cannot succeed after its end, because nothing is saved then.
 #[derive(Default)]
 pub(super) struct OpenReplies(Vec<Weak<Mutex<DeferredStage>>>);
 

@@ -73,7 +73,6 @@ impl DynamicType {
 /// The part of an [`ActorType`] that only dynamic types have.
 pub(crate) struct DynamicClass {
     pub(crate) args: &'static ValueType,
-    pub(crate) is_transactional: bool,
     pub(crate) factory: Factory,
 }
 

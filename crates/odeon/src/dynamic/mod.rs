@@ -64,8 +64,8 @@ pub use odeon_protocol::{
 };
 pub use receiver::Receiver;
 pub use reference::{AskOptions, Reference, TroupeMembers};
-pub(crate) use scope::as_handler;
 pub use scope::{Blocked, Scope, TaskGuard};
+pub(crate) use scope::{as_handler, sender_role};
 pub use state::{FieldValue, StateDefinition};
 pub use system::{CreateOptions, DynamicSystem};
 pub use table::TableType;

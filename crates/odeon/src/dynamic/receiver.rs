@@ -8,7 +8,7 @@ use crate::{
     error::{Error, Result},
     live::{
         Subscription,
-        inbox::pass_on,
+        inbox::{pass_on, poll_inbox},
         runtime_actor::{self, INBOX_TYPE, NoCalls, Prebuilt},
     },
 };
@@ -40,7 +40,7 @@ impl Receiver {
     /// Returns the next message, or the number of publications that were missed. Returns `None` after the system has stopped.
     pub fn poll_next(&mut self, cx: &mut task::Context<'_>) -> Poll<Option<Result<Vec<u8>, u64>>> {
         Poll::Ready(match &mut self.0 {
-            Source::Inbox(messages, _) => ready!(messages.poll_recv(cx)).map(Ok),
+            Source::Inbox(messages, _) => ready!(poll_inbox(messages, cx)).map(Ok),
             Source::Topic { subscription, name, kind, system } => ready!(subscription.poll(cx)).map(|next| {
                 let read = next.map_err(|missed| missed.count)?.read_as(kind.body);
                 read.map_err(|error| system.0.inner.topics.note_unreadable(name, &error))
@@ -52,7 +52,7 @@ impl Receiver {
 impl Drop for Receiver {
     fn drop(&mut self) {
         if let Source::Inbox(_, actor) = &self.0 {
-            actor.end(true);
+            actor.0.end(true);
         }
     }
 }

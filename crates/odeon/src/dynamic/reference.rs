@@ -2,7 +2,7 @@
 
 use super::{DynamicActor, DynamicMessage, Scope};
 use crate::{
-    core::current,
+    core::{current, saves::sends},
     error::{Error, Result, TellError},
     live::Members,
     reference::RawRef,
@@ -67,7 +67,7 @@ impl Reference {
 
     /// Stops or kills the actor.
     pub fn end(&self, kill: bool) {
-        self.0.end(kill);
+        sends::end(&self.0, kill);
     }
 }
 

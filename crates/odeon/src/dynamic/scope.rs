@@ -9,7 +9,7 @@
 use super::{ActorContext, DeferredReply, DynamicMessage, MessageType, Reference};
 use crate::{
     context::untyped,
-    core::{cell::Head, clock, current, gate::Acting, reply::AskFacts},
+    core::{cell::Head, clock, current, gate::Acting, reply::AskFacts, saves::sends::SenderRole},
     error::{Error, Result},
     system::SystemInner,
 };
@@ -148,6 +148,11 @@ impl Scope {
         self.turn.as_ref().filter(|turn| turn.is_running())
     }
 
+    /// Returns whether this is a running handler or hook, or a task that it has spawned.
+    fn is_part_of_handler(&self) -> bool {
+        self.turn().is_some() || self.spawner.upgrade().is_some_and(|turn| turn.is_running())
+    }
+
     /// Returns whether the handler's return value will be sent as a reply.
     #[must_use]
     pub fn owes_reply(&self) -> bool {
@@ -180,8 +185,7 @@ impl Scope {
             return Ok(self.enter(code));
         };
         changes.note_step(self.actor.any_cell());
-        let is_part_of_handler = self.spawner.upgrade().is_some_and(|turn| turn.is_running());
-        Ok(match self.actor.instance().filter(|_| !is_part_of_handler) {
+        Ok(match self.actor.instance().filter(|_| !self.is_part_of_handler()) {
             Some(instance) => changes.outside_transaction(&*instance, || self.enter(code)),
             None => self.enter(code),
         })
@@ -273,6 +277,18 @@ impl Drop for TaskGuard {
     fn drop(&mut self) {
         self.0.abort();
     }
+}
+
+/// Returns the part of this actor that the thread is running, if it is a dynamic actor.
+pub(crate) fn sender_role(head: &Head) -> Option<SenderRole> {
+    CURRENT.with_borrow(|scope| {
+        let scope = scope.as_ref().filter(|scope| std::ptr::eq(scope.actor.head(), head))?;
+        Some(match scope.actor.task_changes() {
+            _ if scope.is_part_of_handler() => SenderRole::Handler,
+            Some(_) => SenderRole::TaskWithState,
+            None => SenderRole::Task,
+        })
+    })
 }
 
 /// Makes an ask from a step of a dynamic handler inherit the handler's deadline, trace and waiting callers.

@@ -19,7 +19,7 @@ pub struct StateDefinition {
     pub upgrade_from: Vec<&'static ValueType>,
     pub purge: Vec<String>,
     pub always: bool,
-    pub is_transactional: bool,
+    pub transactional: Option<bool>,
     pub within: Option<Duration>,
     pub idle: Option<Duration>,
     pub expire: Option<Duration>,
@@ -34,6 +34,7 @@ impl StateDefinition {
         let mut durable = ErasedDurable::new(Box::new(access), fields(self.state), self.has_unsaved_fields);
         let policy = &mut durable.policy;
         (policy.always, policy.idle, policy.expire) = (self.always, self.idle, self.expire);
+        policy.transactional = self.transactional;
         policy.within = self.within.unwrap_or(policy.within);
         for (index, old) in self.upgrade_from.into_iter().enumerate() {
             let apply = move |actor: &mut dyn Any, loading: &Loading<'_>| {

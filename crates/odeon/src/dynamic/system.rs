@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     error::Result,
-    live::Members,
+    live::{Members, topic::TopicHub},
     reference::{ActorRef, RawRef},
     supervision::OnStop,
     system::{Creation, Keys, ReturnedMessages, System, end_all},
@@ -113,7 +113,7 @@ impl DynamicSystem {
 
     pub fn publish(&self, topic: &str, message: &DynamicMessage) -> Result {
         Scope::check_sender()?;
-        self.0.inner.topics.publish(&self.0.inner, &topic.into(), message, message.kind.table())
+        TopicHub::publish(&self.0.inner, &topic.into(), message, message.kind.table())
     }
 
     pub fn returned(&self, capacity: Option<NonZeroUsize>) -> Result<ReturnedMessages> {

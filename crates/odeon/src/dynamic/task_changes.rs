@@ -8,7 +8,9 @@
 
 use super::{Instance, transaction::Checkpoint};
 use crate::core::{
-    AnyCell, cell, clock,
+    AnyCell,
+    cell::{self, Head},
+    clock,
     saves::{SAVE_DUE, alarm},
 };
 use parking_lot::Mutex;
@@ -29,7 +31,7 @@ const WITHIN_SHARE: u32 = 10;
 #[derive(Default)]
 pub(super) struct TaskChanges {
     is_alarm_set: AtomicBool,
-    /// Set while a transactional handler runs. The lock is never held during a call of the interpreter.
+    /// Set while a transaction runs beside earlier tasks. The lock is never held during a call of the interpreter.
     checkpoint: Mutex<Option<Box<Checkpoint>>>,
     /// Whether that handler runs on its own thread, so that it can continue during a step of a task.
     is_handler_on_thread: AtomicBool,
@@ -40,7 +42,7 @@ impl TaskChanges {
     pub(super) fn note_step(self: &Arc<Self>, cell: &Arc<dyn AnyCell>) {
         let head = cell.head();
         let Some(saves) = &head.saves else { return };
-        saves.may_change_unasked();
+        saves.may_change();
         if !self.is_alarm_set.swap(true, Ordering::SeqCst) {
             let (changes, delay) = (self.clone(), CHECK_DELAY.min(saves.policy.within / WITHIN_SHARE));
             let check = alarm(cell, move |cell| {
@@ -51,9 +53,25 @@ impl TaskChanges {
         }
     }
 
-    pub(super) fn begin_transaction(&self, checkpoint: Checkpoint) {
+    /// Begins to tell the changes of earlier tasks from those of the handler whose transaction has been opened.
+    pub(super) fn begin_transaction(&self, head: &Head, instance: &dyn Instance) {
         self.is_handler_on_thread.store(false, Ordering::SeqCst);
-        *self.checkpoint.lock() = Some(Box::new(checkpoint));
+        if head.extra.lock().as_ref().is_some_and(|extra| extra.has_tasks()) {
+            self.set_checkpoint(head, instance);
+        }
+    }
+
+    /// Follows the transaction's checkpoint after the handler has saved.
+    pub(super) fn note_save(&self, head: &Head, instance: &dyn Instance) {
+        if self.take_checkpoint().is_some() {
+            self.set_checkpoint(head, instance);
+        }
+    }
+
+    fn set_checkpoint(&self, head: &Head, instance: &dyn Instance) {
+        let fields = head.saves.as_ref().and_then(|saves| saves.encodings.checkpoint());
+        let checkpoint = fields.map(|fields| Box::new(Checkpoint::new(head, fields).with_objects(instance)));
+        *self.checkpoint.lock() = checkpoint;
     }
 
     pub(super) fn note_handler_on_thread(&self) {

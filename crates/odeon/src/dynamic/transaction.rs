@@ -1,13 +1,15 @@
-//! Undoes a handler of a `transactional` dynamic actor, but not the tasks that have run while it was waiting (DY-5).
+//! Undoes a handler of a dynamic actor, but not the tasks that have run while it was waiting (DY-5).
 //!
 //! The state is compared field by field before and after each step of such a task. If the task changes a field that the handler has left
 //! alone so far, the new value becomes the one to go back to. If the handler has already changed it, the two changes cannot be separated.
 
 use super::{FieldValue, Instance, Restore};
 use crate::{
-    core::wire::caught,
+    core::{cell::Head, wire::caught},
     error::{Error, Result},
 };
+use bytes::Bytes;
+use odeon_protocol::shape::{SavedField, notes_of};
 
 /// The serialized fields of a state.
 type Values = Vec<FieldValue>;
@@ -24,11 +26,25 @@ fn values_of(instance: &dyn Instance) -> Result<Values> {
     caught(|| instance.write_state().map_err(Error::other))
 }
 
+fn saved_values(head: &Head, state: &[u8]) -> Result<Values> {
+    let Some(durable) = head.kind.state() else { return Ok(Vec::new()) };
+    let with_notes = |SavedField { name, value, .. }| FieldValue {
+        value,
+        notes: notes_of(state, &name).unwrap_or_default().to_vec(),
+    };
+    Ok(durable.own_fields(state)?.map(with_notes).collect())
+}
+
 impl Checkpoint {
-    pub(super) fn new(instance: &dyn Instance, has_tasks: bool) -> Self {
-        let values = values_of(instance);
-        let fields = values.as_ref().ok().filter(|_| has_tasks).map_or(0, Vec::len);
-        Self { values, objects: (0..fields).map(|field| instance.remember_field(field)).collect() }
+    /// `fields` is the state as [`Head::encode_fields`] has written it.
+    pub(super) fn new(head: &Head, fields: Result<Bytes>) -> Self {
+        Self { values: fields.and_then(|state| saved_values(head, &state)), objects: Vec::new() }
+    }
+
+    /// Remembers the objects of the state too.
+    pub(super) fn with_objects(self, instance: &dyn Instance) -> Self {
+        let fields = self.values.as_ref().map_or(0, Vec::len);
+        Self { objects: (0..fields).map(|field| instance.remember_field(field)).collect(), ..self }
     }
 
     /// Runs a step that is not a part of the transaction. `ran_alone` returns whether the handler was suspended meanwhile.

@@ -4,6 +4,7 @@ use super::runtime_actor::{self, INBOX_TYPE, NoCalls, Prebuilt};
 use crate::{
     actor::{Actor, Handler, HandlerTable, Outcome},
     context::Context,
+    core::saves::sends,
     error::Result,
     message::Message,
     reference::{RawRef, Recipient},
@@ -13,6 +14,7 @@ use futures_core::Stream;
 use odeon_protocol::limits::INBOX_MESSAGES;
 use std::{
     fmt,
+    future::poll_fn,
     pin::Pin,
     task::{self, Poll},
 };
@@ -46,7 +48,7 @@ impl<M> Inbox<M> {
     ///
     /// This method is cancel safe.
     pub async fn next(&mut self) -> Option<M> {
-        self.receiver.recv().await
+        poll_fn(|cx| poll_inbox(&mut self.receiver, cx)).await
     }
 
     /// Returns the next message if one is available, without waiting.
@@ -59,8 +61,16 @@ impl<M> Stream for Inbox<M> {
     type Item = M;
 
     fn poll_next(mut self: Pin<&mut Self>, cx: &mut task::Context<'_>) -> Poll<Option<M>> {
-        self.receiver.poll_recv(cx)
+        poll_inbox(&mut self.receiver, cx)
     }
+}
+
+pub(crate) fn poll_inbox<M>(receiver: &mut mpsc::Receiver<M>, cx: &mut task::Context<'_>) -> Poll<Option<M>> {
+    let polled = receiver.poll_recv(cx);
+    if polled.is_pending() {
+        sends::release_for_wait();
+    }
+    polled
 }
 
 impl<M> Drop for Inbox<M> {

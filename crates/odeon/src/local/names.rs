@@ -559,7 +559,7 @@ fn make(
     declaration: &LocalDeclaration,
 ) -> Result<Arc<dyn AnyCell>> {
     let identity = HeldName { name: name.clone(), epoch: epoch.fetch_add(1, Ordering::Relaxed) + 1 };
-    // A durable actor must not restart itself if that would free its name (SV-9).
+    // A durable actor must not restart itself if that would free its name.
     let frees_name = declaration.kind.durable().is_some() && declaration.policy.on_stop == super::OnStop::Free;
     let policy = frees_name.then(|| Box::new(declaration.policy.clone()));
     let birth = Birth {

@@ -3,13 +3,14 @@
 mod raw;
 
 pub use raw::RawRef;
-pub(crate) use raw::SendRefusal;
+pub(crate) use raw::{SendRefusal, WaitKey};
 
 use crate::{
     actor::{Actor, Calls, Handler},
     core::{
         ActorType,
         envelope::{AskPath, TellPath},
+        saves::sends,
     },
     error::Result,
     message::Message,
@@ -98,12 +99,12 @@ impl<A: Actor> ActorRef<A> {
 
     /// Stops the actor gracefully, after it has handled the messages already in its mailbox. This has no effect on a dormant actor.
     pub fn stop(&self) {
-        self.raw().end(false);
+        sends::end(self.raw(), false);
     }
 
     /// Kills the actor immediately. Queued messages are returned to their senders, and the `stopping` hook does not run.
     pub fn kill(&self) {
-        self.raw().end(true);
+        sends::end(self.raw(), true);
     }
 
     /// Returns the actor's untyped address.

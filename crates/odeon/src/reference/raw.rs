@@ -169,6 +169,22 @@ impl RawRef {
         }
     }
 
+    /// Returns whether the target is an anonymous actor of this process, whose messages are never serialized.
+    pub(crate) const fn is_local_cell(&self) -> bool {
+        matches!(self.target, RawTarget::Cell(_))
+    }
+
+    /// Returns whether a message is certain to be refused, because the reference is unbound or its actor in this process has stopped.
+    pub(crate) fn refuses_messages(&self) -> bool {
+        match &self.target {
+            RawTarget::Cell(cell) => cell.head().inbox.lock().is_closed(),
+            RawTarget::Far(far) => {
+                matches!(far.address, Address::Direct(place) if far.system.is_mine(place) && far.system.registry.get(place.serial).is_none())
+            }
+            RawTarget::Unbound(_) => true,
+        }
+    }
+
     /// Returns whether the actor is waiting for this ask, so that sending the ask to it would deadlock.
     #[inline]
     pub(crate) fn waits_for(&self, ask: &AskFacts) -> bool {

@@ -18,17 +18,18 @@ use odeon_protocol::{
     shape::{Route, StateSchema, append_field, notes_field, notes_of, pair, suspected_renames},
     table::{StoredTable, TableRoot},
 };
+use parking_lot::Mutex;
 use serde::de::DeserializeSeed;
 use std::{
     any::Any,
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     fmt,
     marker::PhantomData,
     sync::atomic::{AtomicBool, Ordering},
     time::Duration,
 };
 
-/// The default delay after which a change is saved.
+/// The value of [`StatePolicy::within`] if the type declares none.
 const WITHIN: Duration = Duration::from_secs(1);
 
 /// A type that can be the state of a durable actor.
@@ -64,6 +65,8 @@ pub(crate) struct ErasedDurable {
     /// See [`StateSchema::markers`].
     markers: Vec<SavedField>,
     has_warned: AtomicBool,
+    /// The messages for which an undo has been logged.
+    logged_undos: Mutex<BTreeSet<&'static str>>,
     pub(crate) policy: StatePolicy,
 }
 
@@ -129,10 +132,12 @@ impl Loading<'_> {
 /// When a state is saved, and whether replies wait for the save.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct StatePolicy {
-    /// Whether a reply waits until the changes that preceded it are committed.
+    /// Whether replies and messages wait until the changes that preceded them are committed.
     pub(crate) always: bool,
-    /// The delay after which a change is saved.
+    /// The delay after which a change is saved otherwise.
     pub(crate) within: Duration,
+    /// The option `transactional`, if the type has it.
+    pub(crate) transactional: Option<bool>,
     /// The time without a message after which the actor is deactivated.
     pub(crate) idle: Option<Duration>,
     /// The time without a message after which the actor is deleted.
@@ -140,6 +145,25 @@ pub(crate) struct StatePolicy {
     /// Whether the actor has fields besides its state, which a move would reset.
     pub(crate) has_unsaved_fields: bool,
     pub(crate) has_tables: bool,
+}
+
+/// What becomes of the changes of a handler that fails.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum OnError {
+    Keep,
+    Undo,
+    /// They are undone, and an actor that has unsaved fields restarts, because the handler may have changed those too.
+    UndoAndRestart,
+}
+
+impl StatePolicy {
+    pub(crate) const fn on_error(&self) -> OnError {
+        match self.transactional {
+            Some(true) => OnError::Undo,
+            None if self.always => OnError::UndoAndRestart,
+            Some(false) | None => OnError::Keep,
+        }
+    }
 }
 
 impl<A: 'static> Durable<A> {
@@ -163,17 +187,25 @@ impl<A: 'static> Durable<A> {
         Self::new(KeptPart::new(get, get_mut))
     }
 
-    /// Saves each change immediately and delays replies until the change is committed, so that an acknowledged change is never lost.
+    /// Saves each change immediately, and delays replies and messages until it is committed. This is the default.
     #[must_use]
     pub fn always(mut self) -> Self {
         self.erased.policy.always = true;
         self
     }
 
-    /// Sets the delay after which changes are saved. The default is one second.
+    /// Replies at once, and saves changes after this delay. A crash loses the changes that are not saved yet.
     #[must_use]
     pub fn within(mut self, within: Duration) -> Self {
+        self.erased.policy.always = false;
         self.erased.policy.within = within;
+        self
+    }
+
+    /// Sets whether a handler of an `#[actor]` block that fails is undone. By default it is, unless the type has [`Self::within`].
+    #[must_use]
+    pub fn transactional(mut self, is_transactional: bool) -> Self {
+        self.erased.policy.transactional = Some(is_transactional);
         self
     }
 
@@ -229,9 +261,11 @@ impl ErasedDurable {
             schema: StateSchema { own, ..StateSchema::default() },
             markers: Vec::new(),
             has_warned: AtomicBool::new(false),
+            logged_undos: Mutex::default(),
             policy: StatePolicy {
-                always: false,
+                always: true,
                 within: WITHIN,
+                transactional: None,
                 idle: None,
                 expire: None,
                 has_unsaved_fields,
@@ -248,6 +282,16 @@ impl ErasedDurable {
 
     pub(crate) fn purge(&mut self, field: &str) {
         self.schema.purged.push(field.to_owned());
+    }
+
+    /// Returns whether this is the first undo of the handler of a message.
+    pub(crate) fn note_undo(&self, message: &'static str) -> bool {
+        self.logged_undos.lock().insert(message)
+    }
+
+    /// Returns the type's own fields in a state that it has written.
+    pub(crate) fn own_fields(&self, state: &[u8]) -> Result<impl Iterator<Item = SavedField> + use<>> {
+        Ok(read_fields(state)?.into_iter().take(self.schema.own.len()))
     }
 
     pub(crate) fn tables(&self, actor: &dyn Any) -> Vec<RawTable> {

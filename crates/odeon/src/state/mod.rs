@@ -8,7 +8,7 @@ mod split;
 mod versions;
 
 pub use durable::{Durable, Keepable};
-pub(crate) use durable::{ErasedDurable, Loading, StateAccess, StatePolicy, actor_ref, unreadable};
+pub(crate) use durable::{ErasedDurable, Loading, OnError, StateAccess, StatePolicy, actor_ref, unreadable};
 pub(crate) use layout::StateLayout;
 pub(crate) use odeon_protocol::shape::SavedField;
 

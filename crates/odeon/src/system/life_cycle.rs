@@ -3,13 +3,13 @@
 use super::{System, SystemInner};
 use crate::{
     actor::Actor,
-    core::{envelope::AskPath, workflow::Builtin},
+    core::{envelope::AskPath, saves::sends::AskTurn, workflow::Builtin},
     error::Result,
     reference::{ActorRef, RawRef},
     sending::Ask,
 };
 use odeon_protocol::{Address, workflow::WorkflowRequest};
-use std::{collections::VecDeque, fmt, sync::Arc};
+use std::{collections::VecDeque, fmt, future::poll_fn, sync::Arc};
 
 async fn wake(actor: RawRef) -> Result {
     Ask::<(), _>::new(actor, Builtin(WorkflowRequest::Wake), AskPath::to_any()).await.map(drop)
@@ -52,6 +52,9 @@ impl System {
             let text = format!("{actor:?} has no global name and no saved state. Use `stop` instead of `delete`");
             return Err(crate::Error::Unsupported(text));
         };
+        if let Some(turn) = AskTurn::take() {
+            poll_fn(|cx| turn.poll(cx.waker())).await?;
+        }
         Ok(self.inner.backend().delete(name.into()).await?)
     }
 

@@ -220,7 +220,7 @@ impl System {
 
     /// Stops the actor at `target` gracefully, or kills it if `kill` is `true`.
     pub fn end(&self, target: &Address, kill: bool) {
-        RawRef::bound(&self.inner, target.clone()).end(kill);
+        crate::core::saves::sends::end(&RawRef::bound(&self.inner, target.clone()), kill);
     }
 
     /// Returns the name of this host.

@@ -16,7 +16,7 @@
 //! #[derive(Default)]
 //! pub struct Order { is_open: bool }
 //!
-//! #[actor("shop.order", durable = "always")]
+//! #[actor("shop.order", durable)]
 //! impl Order {
 //!     fn open(&mut self, _: Open, ctx: &mut Context<Self>) {
 //!         self.is_open = true;

@@ -1,4 +1,4 @@
-//! Tests that with `durable = "always"`, no outcome of a message is sent before the state is committed.
+//! Tests that no outcome of a message to a durable actor is sent before the state is committed.
 
 use super::agent::{Agent, until};
 use odeon::{Deferred, Reason, client::Admin, prelude::*};
@@ -50,7 +50,7 @@ struct Account {
     kept: Option<ReplyTo<u64>>,
 }
 
-#[actor("commits.account", durable = "always", state = changes)]
+#[actor("commits.account", durable, transactional = false, state = changes)]
 impl Account {
     fn count(&self, _: Count) -> u64 {
         self.changes.len() as u64
@@ -258,17 +258,20 @@ async fn a_failure_of_a_reply_that_another_actor_deferred_waits() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_reply_waits_for_every_actor_that_it_passed() {
-    for committed in ["commits.account/a", "commits.account/b"] {
+    for commits_first in [false, true] {
         let setup = Setup::new(1, 1).await;
         setup.agent.commit_saves();
         let other = setup.systems[1].named::<Account>("b");
         other.ask(Count).await.unwrap();
         setup.agent.hold_saves();
         let asked = tokio::spawn(setup.account.ask(Defer(Then::PassToAccount(other))).timeout(LONG));
-        until("both changes are being saved", || setup.agent.held_saves() == 2).await;
-        setup.agent.commit_saves_of(committed);
+        until("the first change is being saved", || setup.agent.held_saves() == 1).await;
+        if commits_first {
+            setup.agent.commit_saves_of("commits.account/a");
+            until("the second change is being saved", || setup.agent.held_saves() == 1).await;
+        }
         setup.agent.refuse_saves(Reason::Fenced);
-        assert_eq!(asked.await.unwrap().unwrap_err().reason(), Reason::Fenced, "only {committed} was committed");
+        assert_eq!(asked.await.unwrap().unwrap_err().reason(), Reason::Fenced, "{commits_first}");
     }
 }
 
@@ -355,7 +358,8 @@ async fn a_stopping_worker_stays_for_a_reply_that_passes_through_it() {
     setup.helper.ask(Pause).await.unwrap();
     let asked = tokio::spawn(setup.account.ask(Forward(setup.helper.clone())).timeout(LONG));
     until("the change is committed", || setup.agent.has_committed(CHANGE)).await;
-    assert!(setup.systems[0].bind(&setup.helper).ask(Pause).await.unwrap(), "the helper has the forwarded ask");
+    let is_forwarded = async { while !setup.helper.ask(Pause).await.unwrap() {} };
+    timeout(LONG, is_forwarded).await.expect("the helper has the forwarded ask");
     setup.agent.say(0, &FromAgent::Stop);
     until("the actor has ended", || setup.agent.was_told(|_, said| matches!(said, ToAgent::Ended { .. }))).await;
     setup.helper.tell(Resume).await.unwrap();

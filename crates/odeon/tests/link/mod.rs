@@ -6,6 +6,7 @@ mod client;
 mod commits;
 mod counts;
 mod endings;
+mod held_sends;
 mod lease;
 mod life_cycle;
 mod messages;

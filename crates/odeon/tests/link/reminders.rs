@@ -99,17 +99,13 @@ async fn a_reminder_fires_in_a_lazy_actor_that_cannot_be_saved() {
 }
 
 #[tokio::test]
-async fn a_reminder_waits_while_an_always_actor_cannot_be_saved() {
+async fn a_reminder_fires_after_a_change_that_could_not_be_saved() {
     let system = TestSystem::new();
     let order = system.named::<Always>("large");
     order.ask(Grow(2 << 20)).await.unwrap_err();
-    order.ask(Pay).await.unwrap_err();
-    order.ask(Visit).await.unwrap_err();
+    order.ask(Pay).await.unwrap();
     system.settle().await;
-    assert_eq!(effects_of("large"), ["visited"]);
-    order.ask(Grow(0)).await.unwrap();
-    system.settle().await;
-    assert_eq!(effects_of("large"), ["visited", "charged"]);
+    assert_eq!(effects_of("large"), ["charged"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -11,7 +11,6 @@ enum Then {
     Fail,
     Panic,
     Overflow,
-    Save,
 }
 
 #[message]
@@ -55,7 +54,7 @@ struct Office {
 
 #[actor("deliveries.office", durable, transactional)]
 impl Office {
-    async fn post(&mut self, Post { to, numbers, then }: Post, ctx: &mut Context<Self>) -> Result<(), String> {
+    fn post(&mut self, Post { to, numbers, then }: Post, ctx: &mut Context<Self>) -> Result<(), String> {
         self.attempts += 1;
         for number in numbers {
             self.sent.push(number);
@@ -66,7 +65,6 @@ impl Office {
             Then::Fail => return Err("it has changed its mind".into()),
             Then::Panic => panic!("a planned panic"),
             Then::Overflow => self.padding = vec![1; 2 << 20],
-            Then::Save => ctx.save(self).await.map_err(|error| error.to_string())?,
         }
         Ok(())
     }
@@ -148,9 +146,7 @@ async fn an_actor_can_deliver_to_itself() {
 
 #[tokio::test]
 async fn a_handler_that_does_not_succeed_changes_and_delivers_nothing() {
-    for (then, text) in
-        [(Then::Fail, "its mind"), (Then::Panic, "planned"), (Then::Overflow, "undone"), (Then::Save, "transactional")]
-    {
+    for (then, text) in [(Then::Fail, "its mind"), (Then::Panic, "planned"), (Then::Overflow, "undone")] {
         let system = TestSystem::new();
         post(&system, "b", &[1], Then::Succeed).await.unwrap();
         let error = post(&system, "b", &[2], then).await.unwrap_err();

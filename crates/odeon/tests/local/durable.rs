@@ -64,9 +64,9 @@ macro_rules! counters {
 }
 
 counters! {
-    Counter: "test.counter" [durable];
+    Counter: "test.counter" [durable, within = "1s"];
     Prompt: "test.prompt" [durable, within = "10ms"];
-    Careful: "test.careful" [durable = "always"];
+    Careful: "test.careful" [durable];
     Resting: "test.resting" [durable, within = "10ms", idle = "100ms"];
 }
 
@@ -214,13 +214,10 @@ async fn saving_a_state_that_is_too_large_fails_with_the_reason() {
     let system = System::local().in_memory();
     let careful = system.named::<Careful>("a");
     careful.ask(Add(1)).await.unwrap();
-    careful.tell(Grow(2 << 20)).await.unwrap();
-    let error = careful.ask(Add(1)).await.unwrap_err();
+    let error = careful.ask(Grow(2 << 20)).await.unwrap_err();
     assert!(error.reason() == Reason::TooBig && error.may_have_run(), "{error}");
     assert!(error.to_string().contains("the state of test.careful/a is 2097"), "{error}");
-    assert_eq!(careful.ask(Get).await.unwrap_err().reason(), Reason::TooBig, "what it knows is not kept");
-    careful.tell(Grow(2)).await.unwrap();
-    assert_eq!(careful.ask(Get).await.unwrap().0, 2);
+    assert_eq!(careful.ask(Add(1)).await.unwrap(), 2);
     system.stop().await;
 }
 

@@ -43,7 +43,7 @@ struct Sum {
     waiting: Vec<ReplyTo<u64>>,
 }
 
-#[actor("idempotency.sum", durable)]
+#[actor("idempotency.sum", durable, within = "1s")]
 impl Sum {
     fn add(&mut self, add: Add) -> Result<u64, String> {
         self.value += add.0;

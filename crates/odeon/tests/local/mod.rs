@@ -1,5 +1,6 @@
 //! Tests actors within one process.
 
+mod atomic;
 mod creations;
 mod data;
 mod deadlocks;

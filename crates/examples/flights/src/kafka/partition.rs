@@ -44,7 +44,7 @@ pub(super) struct Partition {
     offset: i64,
 }
 
-#[actor("flights.partition", durable = "always", transactional)]
+#[actor("flights.partition", durable, transactional)]
 impl Partition {
     fn started(&mut self, ctx: &mut Context<Self>) {
         // The actor may be left over from a version that read another topic.

@@ -88,7 +88,7 @@ struct OldQuestion {
     tally: OldTally,
 }
 
-#[actor("test.question", durable = "always", state = tally)]
+#[actor("test.question", durable, state = tally)]
 impl OldQuestion {
     fn start(_: String) -> odeon::Result<Self> {
         Ok(Self { tally: OldTally::default() })
@@ -105,7 +105,7 @@ struct NewQuestion {
     tally: Tally,
 }
 
-#[actor("test.question", durable = "always", state = tally)]
+#[actor("test.question", durable, state = tally)]
 impl NewQuestion {
     fn start(_: String) -> odeon::Result<Self> {
         Ok(Self { tally: Tally::default() })

@@ -87,6 +87,6 @@ function stateStore(store) {
     ]),
     store.moving_to.length > 0 && notice('busy', `The states are moving to ${list(store.moving_to)}.`),
     h('p', { class: 'note' }, `${capitalize(dataSafety(store).clause)}. `,
-      prose('This covers committed saves. Unless its type is `durable = "always"`, an actor saves shortly after a change.')),
+      prose('This covers committed saves. An actor whose type has `within` saves some time after a change.')),
   ];
 }

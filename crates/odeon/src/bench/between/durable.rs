@@ -46,7 +46,7 @@ pub(crate) struct Counter {
     count: u64,
 }
 
-#[actor("bench.counter", durable = "always")]
+#[actor("bench.counter", durable)]
 impl Counter {
     fn increment(&mut self, _: Increment, ctx: &mut Context<Self>) -> Reading {
         self.count += 1;
@@ -61,7 +61,7 @@ pub(crate) struct IdleCounter {
     count: u64,
 }
 
-#[actor("bench.counter.idle", durable = "always", idle = "200ms")]
+#[actor("bench.counter.idle", durable, idle = "200ms")]
 impl IdleCounter {
     fn increment(&mut self, _: Increment, ctx: &mut Context<Self>) -> Reading {
         self.count += 1;

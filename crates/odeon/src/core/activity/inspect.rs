@@ -52,7 +52,9 @@ pub(super) fn snapshot(head: &Head) -> Snapshot {
     let (status, hook) = match phase {
         CellPhase::Deactivated => (ActorStatus::Dormant, ""),
         CellPhase::Fresh | CellPhase::Starting | CellPhase::Reloading => (ActorStatus::Starting, "start"),
-        CellPhase::Stopping | CellPhase::Deactivating | CellPhase::Ended => (ActorStatus::Stopping, "stopping"),
+        CellPhase::Stopping | CellPhase::Deactivating | CellPhase::Flushing | CellPhase::Ended => {
+            (ActorStatus::Stopping, "stopping")
+        }
         CellPhase::BackingOff => (ActorStatus::Restarting, ""),
         CellPhase::Live if state == CellState::Idle => (ActorStatus::Idle, ""),
         CellPhase::Live if state == CellState::Suspended && !is_parked => (ActorStatus::Saving, ""),

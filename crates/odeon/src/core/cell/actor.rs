@@ -10,7 +10,7 @@ use crate::{
     core::{
         reply::ReplyHandle,
         run::take_reloaded,
-        saves::{self, SavePoint},
+        saves::{self, ActorSaves, SavePoint},
         scheduler,
         scratch::{PollStep, Scratch, StepEnd},
         types::{ActorType, read_args},
@@ -20,6 +20,7 @@ use crate::{
     error::{Error, Result},
     key::in_any_spelling,
     message::Message,
+    state::ErasedDurable,
     supervision::{ChildExited, Returned},
     system::SystemInner,
     table::{ActorTables, RawTable},
@@ -28,6 +29,7 @@ use odeon_cluster::table::Flusher;
 use odeon_protocol::{
     Reason,
     control::WireCodec,
+    limits::TELL_WAIT,
     planted::{self, Fault},
 };
 use parking_lot::Mutex;
@@ -176,22 +178,36 @@ impl Head {
                 // A move has its own timeout, after which the agent kills the actor.
                 if !departs || !matches!(error.reason(), Reason::NoQuorum | Reason::Full) {
                     tracing::error!(actor = %self.label(), %error, "the final save failed; unsaved changes are lost");
+                    if self.saves.as_ref().is_some_and(|saves| saves.fatal_error().is_some()) {
+                        self.system.unsaved.note(self, 0, &error);
+                        self.system.unsaved.lose(self);
+                    }
                     break;
                 }
                 self.wait_while(saves::RETRY, || true).await;
             }
             if departs {
+                self.wait_while(TELL_WAIT, || self.saves.as_ref().is_some_and(|saves| saves.has_sends())).await;
                 self.await_sent().await;
             }
         })
     }
 
-    /// Serializes the actor's state, including the fields that another version of its type left in it.
+    /// Serializes the actor's fields, including those that another version of its type left in its state.
+    pub(crate) fn encode_fields(&self, actor: &dyn Any) -> Result<Vec<u8>> {
+        let (saves, durable) = self.saves_and_type()?;
+        caught(|| durable.write(actor, &saves.carried()))
+    }
+
+    fn saves_and_type(&self) -> Result<(&ActorSaves, &ErasedDurable)> {
+        self.saves.as_deref().zip(self.kind.state()).ok_or_else(|| Error::other("the actor's type is not durable"))
+    }
+
+    /// Serializes the actor's fields and its workflow.
     pub(crate) fn write_state(&self, actor: &dyn Any) -> Result<Vec<u8>> {
-        let (Some(saves), Some(durable)) = (&self.saves, self.kind.state()) else {
-            return Err(Error::other("the actor's type is not durable"));
-        };
-        let mut state = caught(|| durable.write(actor, &saves.carried()))?;
+        let (saves, durable) = self.saves_and_type()?;
+        let mut state =
+            saves.encodings.current().map_or_else(|| self.encode_fields(actor), |fields| Ok(fields.to_vec()))?;
         if let Some(tables) = &saves.tables {
             let fields = durable.tables(actor);
             tables.lock().note_save(&fields)?;

@@ -81,6 +81,8 @@ pub(crate) enum CellPhase {
     Reloading,
     /// Waits for the backoff before a restart.
     BackingOff,
+    /// The actor has stopped or failed, and waits until the messages of its last commits have left.
+    Flushing,
     /// The actor has exited.
     Ended,
 }

@@ -111,6 +111,8 @@ impl RunningCell<'_> {
             self.head.note_panic("the drop of the actor", &panic_text(&*panic));
             return self.give_up_grant(ExitCause::Stopped);
         }
+        // The actor's `Drop` may have sent something.
+        self.head.saves.iter().for_each(|saves| saves.end_step(self.head));
         self.release_resources(false);
         self.forget_exits();
         with_reactivation(self.head, |own| own.last_save = last_save);

@@ -7,7 +7,7 @@ use crate::{
         clock,
         envelope::{Envelope, MailboxEntry},
         handoff::{self, HANDS_OFF, HANDS_OFF_IF_FREE},
-        saves::SavePoint,
+        saves::{Exit, SavePoint},
         scheduler,
         scratch::panic_text,
         timers::Later,
@@ -58,7 +58,8 @@ impl RunningCell<'_> {
                 self.head.system.backend().move_declined(self.head.serial);
             }
         }
-        if self.body().checks & HANDS_OFF == 0 || handoff::waits(self.task) {
+        let must_end = || self.head.saves.as_ref().is_some_and(|saves| saves.must_end());
+        if self.body().checks & HANDS_OFF == 0 || handoff::waits(self.task) || must_end() {
             return None;
         }
         // A pipe ends after it has queued its output, so this has to be checked first.
@@ -87,7 +88,7 @@ impl RunningCell<'_> {
             // An actor that cannot be saved has to find that out while its mailbox is open, so that it can keep running.
             // SAFETY: this is the cell's runner (C-1), and nothing is parked.
             saves.save(self.task, unsafe { self.task.state() }, SavePoint::AfterHandler, None);
-            if handoff::waits(self.task) {
+            if handoff::waits(self.task) || saves.must_end() {
                 return None;
             }
         }
@@ -214,8 +215,29 @@ impl RunningCell<'_> {
         self.finish(cause, Some(error))
     }
 
-    /// Drops the actor and its context, and notifies the backend and the parent.
+    /// Ends the instance. A durable one first lets the messages of its last commits leave (SN-5).
     pub(super) fn finish(&mut self, cause: ExitCause, failure: Option<Error>) -> NextStep {
+        let Some(saves) = &self.head.saves else { return self.exit(cause, failure) };
+        // Dropping an interrupted handler may send something, which must be discarded with the rest.
+        drop(self.body().parked.take());
+        match saves.begin_exit(self.head, Exit { cause, failure }) {
+            Some(Exit { cause, failure }) => self.exit(cause, failure),
+            None => {
+                self.body().phase = CellPhase::Flushing;
+                NextStep::Go
+            }
+        }
+    }
+
+    pub(super) fn step_while_flushing(&mut self) -> NextStep {
+        match self.head.saves.as_ref().and_then(|saves| saves.take_exit()) {
+            Some(Exit { cause, failure }) => self.exit(cause, failure),
+            None => self.suspend(),
+        }
+    }
+
+    /// Drops the actor and its context, and notifies the backend and the parent.
+    fn exit(&mut self, cause: ExitCause, failure: Option<Error>) -> NextStep {
         drop(self.body().parked.take());
         if self.body().is_sampled {
             self.end_sample();

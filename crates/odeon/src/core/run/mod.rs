@@ -246,6 +246,7 @@ impl RunningCell<'_> {
             CellPhase::BackingOff => self.suspend(),
             CellPhase::Deactivated => self.step_while_deactivated(),
             CellPhase::Reloading => self.step_while_reloading(),
+            CellPhase::Flushing => self.step_while_flushing(),
             CellPhase::Starting | CellPhase::Stopping | CellPhase::Deactivating | CellPhase::Ended => {
                 NextStep::Stop(CellTurn::Rest)
             }
@@ -486,15 +487,13 @@ impl RunningCell<'_> {
             },
             (CellPhase::Starting, StepEnd::Started) => {
                 self.body().phase = CellPhase::Live;
+                if let Some(saves) = &self.head.saves
+                    && let Err(error) = self.start_saves(saves)
+                {
+                    return self.not_started(*error);
+                }
                 if self.head.recorded && !self.is_reactivated() {
                     self.head.system.backend().started(self.task);
-                }
-                if let Some(saves) = &self.head.saves {
-                    // Either the state has never been saved, or `started` may have changed it.
-                    saves.may_change_unasked();
-                    self.start_workflow(saves);
-                    saves.look_for_idleness(self.task);
-                    self.save_if_due();
                 }
                 NextStep::Go
             }
@@ -545,7 +544,7 @@ impl RunningCell<'_> {
         drop(mem::take(&mut self.current().reply));
     }
 
-    /// Returns a tell whose handler returned an error. Under `durable = "always"` that waits for the commit (SV-3).
+    /// Returns a tell whose handler returned an error. Without `within`, that waits for the commit (SV-3).
     fn give_failed_back(&self, table: &'static MessageTable, text: &str) {
         let Some(saves) = self.head.always_saves() else { return self.give_consumed_back(table, Reason::Failed, text) };
         if saves.workflow.is_managed() {

@@ -3,23 +3,36 @@
 use super::{NextStep, RunningCell, shedding::SHEDS};
 use crate::{
     core::{
-        envelope::{Envelope, MailboxEntry, MessageOrigin, MessageTable},
+        cell,
+        envelope::{Envelope, MailboxEntry, MessageOrigin, MessageTable, TellPath},
         handoff::HANDS_OFF,
-        saves::{ActorSaves, IDLE_DUE, SAVE_DUE, WAITS_FOR_SAVES},
-        workflow::Workflow,
+        saves::{ActorSaves, IDLE_DUE, SAVE_DUE, SavePoint, WAITS_FOR_SAVES},
+        workflow::{Builtin, Workflow},
     },
     error::Error,
     supervision::{Returned, ReturnedBody},
     table::ActorTables,
 };
-use odeon_protocol::{ExitCause, control::OnStop};
+use odeon_protocol::{ExitCause, workflow::WorkflowRequest};
 use parking_lot::Mutex;
 use std::sync::atomic::Ordering;
 
 impl RunningCell<'_> {
+    /// Begins the workflow and the first save of an actor that has started. Fails if its state cannot be saved.
+    #[cold]
+    pub(super) fn start_saves(&self, saves: &ActorSaves) -> Result<(), Box<Error>> {
+        // Either the state has never been saved, or `started` may have changed it.
+        saves.may_change();
+        self.start_workflow(saves);
+        saves.look_for_idleness(self.task);
+        self.save_if_due();
+        saves.fatal_error().map_or(Ok(()), |error| Err(Box::new(error)))
+    }
+
     /// Saves the actor, unless the next message can share that save (SV-6).
     #[cold]
     pub(super) fn save_after(&self, handler: Option<&MessageTable>, saves: &ActorSaves) {
+        saves.end_step(self.head);
         if saves.workflow.is_present() {
             self.end_workflow_step(handler, None);
         }
@@ -64,21 +77,25 @@ impl RunningCell<'_> {
         {
             return Some(Box::new(refusal));
         }
+        if !envelope.table().reads
+            && envelope.origin.local() != Some(self.head.serial)
+            && let Err(refusal) = saves.check_serializable(self.head)
+        {
+            return Some(Box::new(refusal));
+        }
         if saves.expects_stop(&self.head.system) {
             self.body().checks |= WAITS_FOR_SAVES;
         }
         self.capture_if_slow(saves, envelope.table().awaits);
-        match envelope.table() {
-            table if table.reads => {}
-            table if table.is_ask => saves.may_change(),
-            _ => saves.may_change_unasked(),
+        if !envelope.table().reads {
+            saves.begin_handler();
         }
         None
     }
 
     pub(super) fn before_hook(&self, saves: &ActorSaves, awaits: bool) {
         self.capture_if_slow(saves, awaits);
-        saves.may_change_unasked();
+        saves.may_change();
     }
 
     /// Lets earlier changes be saved while the next handler or hook waits or blocks (SV-5).
@@ -92,6 +109,7 @@ impl RunningCell<'_> {
     #[inline]
     pub(super) fn save_if_due(&self) {
         if let Some(saves) = &self.head.saves {
+            saves.end_step(self.head);
             self.save(saves);
         }
     }
@@ -116,13 +134,18 @@ impl RunningCell<'_> {
         let checks = self.body().checks;
         self.body().checks &= WAITS_FOR_SAVES | HANDS_OFF | SHEDS;
         let saves = self.head.saves.as_ref()?;
+        saves.end_step(self.head);
         if checks & SAVE_DUE != 0 {
             if saves.workflow.is_present()
+                && !saves.must_end()
                 && let Some(next) = self.poll_workflow(saves)
             {
                 return Some(next);
             }
             self.advance_saves(saves);
+        }
+        if saves.must_end() {
+            return Some(self.end_or_restart(saves));
         }
         if checks & IDLE_DUE != 0 {
             let is_quiet = saves.is_idle(self.head.handled.load(Ordering::Relaxed));
@@ -136,11 +159,6 @@ impl RunningCell<'_> {
             || saves.holds_messages(self.head)
         {
             return Some(self.suspend());
-        }
-        if saves.may_revert()
-            && let Some(next) = self.revert_for_read()
-        {
-            return Some(next);
         }
         if saves.workflow.may_hold_messages() { self.wait_for_workflow(saves) } else { None }
     }
@@ -157,31 +175,20 @@ impl RunningCell<'_> {
         polled.holds_messages
     }
 
-    /// Ends this instance if its next message only reads. That message starts the next instance from the last save (SV-9).
-    fn revert_for_read(&mut self) -> Option<NextStep> {
-        let reads = match self.peek() {
-            Ok(next) => next.is_some_and(|next| next.table().reads && next.table().is_ask && !next.table().is_builtin),
-            Err(turn) => return Some(NextStep::Stop(turn)),
-        };
-        if !reads || !self.may_restart_unnoticed() {
-            return None;
+    /// Ends an instance that cannot be saved (SV-9), or replaces one whose unsaved fields may have a part of an undone handler.
+    fn end_or_restart(&mut self, saves: &ActorSaves) -> NextStep {
+        if saves.fatal_error().is_none() {
+            self.stop_workflow(saves);
+            saves.may_change_workflow();
+            // SAFETY: this is the cell's runner (C-1), and nothing is parked.
+            saves.save(self.task, unsafe { self.task.state() }, SavePoint::AfterHandler, None);
         }
-        tracing::warn!(actor = %self.head.label(), "an actor that cannot be saved restarts from its last save, without the messages that have failed");
-        self.head.system.unsaved.forget(self.head);
-        Some(self.give_up_grant(ExitCause::Stopped))
-    }
-
-    /// Returns whether the next instance would miss nothing but the unsaved changes, and no parent would take the restart for an exit.
-    fn may_restart_unnoticed(&self) -> bool {
-        let is_alone = self.head.extra.lock().as_ref().is_none_or(|extra| {
-            let frees_name = extra.policy.as_ref().is_some_and(|policy| policy.on_stop == OnStop::Free);
-            extra.has_nothing() && extra.remote_parent.is_none() && !frees_name
-        });
-        let is_for_this_instance = |entry: &mut MailboxEntry| {
-            matches!(entry, MailboxEntry::Returned(_) | MailboxEntry::ChildExited(_) | MailboxEntry::Stop)
-        };
-        is_alone
-            && self.head.system.registry.get(self.head.parent).is_none()
-            && !self.body().batch.iter_mut().chain(self.head.inbox.lock().queue.iter_mut()).any(is_for_this_instance)
+        if let Some(error) = saves.fatal_error() {
+            return self.fault(ExitCause::Failed(error.text()));
+        }
+        // Like the rest of the mailbox, it goes to the next instance, which therefore starts at once.
+        let wake = TellPath::to_any().envelope(Builtin(WorkflowRequest::Wake), MessageOrigin::NOBODY);
+        drop(cell::push(self.task, MailboxEntry::Message(wake), true));
+        self.give_up_grant(ExitCause::Stopped)
     }
 }

@@ -32,6 +32,9 @@ impl RunningCell<'_> {
     /// Applies what a handler or hook has done to the workflow. `failure` is the error that a tell's handler has returned.
     pub(super) fn end_workflow_step(&self, handler: Option<&MessageTable>, failure: Option<&str>) {
         let Some(saves) = self.head.saves.as_ref().filter(|saves| saves.workflow.is_present()) else { return };
+        let is_saved = saves.take_message_saved();
+        // The saved part of the handler stands, so its message is neither returned nor repeated.
+        let failure = failure.filter(|_| !is_saved);
         let mut workflow = Workflow::open(self.task, saves);
         handler.into_iter().for_each(|handler| workflow.note_added_tasks(handler));
         let needs_poll = workflow.end_step(failure);
@@ -99,7 +102,7 @@ impl RunningCell<'_> {
             return NextStep::Go;
         };
         self.capture_if_slow(saves, envelope.table().awaits);
-        saves.may_change();
+        saves.begin_handler();
         Workflow::open(self.task, saves).begin(job);
         self.handle_made(envelope)
     }
@@ -127,12 +130,7 @@ impl RunningCell<'_> {
                 // SAFETY: this is the cell's runner (C-1), and nothing is parked.
                 let ((version, _), before) = (saves.versions(), unsafe { self.task.state() });
                 saves.capture(self.task, || before.clone());
-                // It runs again after a return to the last save (SV-9). That must not loop if the reminder itself is the cause.
-                if saves.may_revert() {
-                    saves.may_change()
-                } else {
-                    saves.may_change_unasked()
-                }
+                saves.begin_handler();
                 let envelope = match work {
                     DueWork::TaskOutcome => Workflow::open(self.task, saves).begin_task_outcome(version, before.ok()),
                     _ => Workflow::open(self.task, saves).begin_reminder(version, before.ok()),

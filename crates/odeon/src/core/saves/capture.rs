@@ -2,13 +2,14 @@
 //!
 //! An actor cannot be serialized while a handler borrows it. Uncommitted changes are therefore serialized before a handler that
 //! may be slow begins. If a save becomes due during that handler, the timer or the store's response sends the captured bytes.
+//! With `within`, captures have a time budget. Without it they have none, because the handler's asks wait for that save (SN-3).
 
 use super::{ActorSaves, machine::Version, store::Snapshot};
 use crate::{
     core::{cell::AnyCell, clock},
     error::Result,
 };
-use std::sync::Arc;
+use std::sync::{Arc, atomic::Ordering};
 
 /// Captures may take one part in this many of the elapsed time.
 const TIME_SHARE: u64 = 16;
@@ -42,13 +43,15 @@ impl CaptureBudget {
 impl ActorSaves {
     /// Serializes the actor if it has uncommitted changes. The runner calls this before a handler or hook that may be slow.
     pub(crate) fn capture(&self, cell: &Arc<dyn AnyCell>, write: impl FnOnce() -> Result<Vec<u8>>) {
-        let state = self.lock();
+        let mut state = self.lock();
         let version = state.machine.version();
+        state.finished = version;
+        self.is_in_slow_step.store(true, Ordering::Relaxed);
         if !state.machine.needs_save(version) || state.capture.as_ref().is_some_and(|old| old.version == version) {
             return;
         }
         let began = clock::fine();
-        if !state.budget.allows(began) {
+        if !self.policy.always && !state.budget.allows(began) {
             return;
         }
         drop(state);

@@ -251,9 +251,18 @@ impl SaveMachine {
         matches!(self.phase, Phase::Clean)
     }
 
-    /// Returns whether the replies of all uncommitted changes have failed, and no save is in flight.
-    pub(super) const fn is_written_off(&self) -> bool {
-        matches!(self.phase, Phase::Unsavable)
+    pub(super) const fn is_saving(&self) -> bool {
+        self.in_flight().is_some()
+    }
+
+    /// Returns why the latest state that was serialized cannot be saved.
+    pub(super) fn unsavable_error(&self) -> Option<Error> {
+        self.written_off.as_ref().filter(|_| !self.has_ended() && !self.is_refused()).map(|(_, error)| error.clone())
+    }
+
+    /// Returns the error for a save that would begin after the actor has ended.
+    pub(super) fn end_error(&self) -> Option<Error> {
+        self.written_off.as_ref().filter(|_| self.has_ended()).map(|(_, error)| error.clone())
     }
 
     /// Returns whether the store refused a save and has not accepted one since.
@@ -266,7 +275,7 @@ impl SaveMachine {
         !self.has_ended() && (self.is_refused() || self.written_off.is_some())
     }
 
-    const fn has_ended(&self) -> bool {
+    pub(super) const fn has_ended(&self) -> bool {
         matches!(self.phase, Phase::Closing { .. } | Phase::Ended)
     }
 

@@ -1,41 +1,45 @@
 //! Saves the state of a durable actor, and holds its replies until the commit.
 //!
-//! `machine` and `owed` make the decisions. [`ActorSaves`] keeps them under one lock and carries the decisions out.
+//! `machine` and `owed` make the decisions. [`ActorSaves`] keeps them under one lock and carries the decisions out. `sends` holds the
+//! actor's own messages in the same way.
 //!
 //! - **SV-1.** A state is serialized between two messages, or by a handler that calls `ctx.save`. Every change leads to a save.
 //! - **SV-2.** The saves under one grant are numbered in the order of their serialization, and each includes the changes of the
 //!   earlier ones. An automatic save begins only after the store has responded to the previous save.
-//! - **SV-3.** Under `durable = "always"`, the outcome of a message leaves only after the changes that preceded it are committed.
+//! - **SV-3.** Without `within`, the outcome of a message leaves only after the changes that preceded it are committed.
 //!   This covers replies, errors, returned tells and settlement reports, but not the error of a panic. If the changes can no
 //!   longer be committed, a reply fails with `may_have_run`, and a tell of another process is returned.
 //! - **SV-4.** A barrier (`fence` in the code) completes only after all replies that wait for a save. Otherwise its sender would
 //!   report those messages as lost.
-//! - **SV-5.** An `async` or `blocking` handler does not delay the save of earlier changes, within a time budget. See `capture`.
+//! - **SV-5.** An `async` or `blocking` handler does not delay the save of earlier changes. See `capture`.
 //! - **SV-6.** The save after an ask may wait for the next queued message, if that is a quick change. The save after a tell never waits,
 //!   because its sender might not learn that a panic in the next handler has discarded the change. See `sharing`.
 //! - **SV-7.** If a transaction's changes are undone, the replies that its handler has sent, deferred or forwarded fail. See `fate`.
 //! - **SV-8.** Between the check of a planned stop and that stop, SV-3 holds for every durable actor. So a final save that fails
 //!   loses no acknowledged change.
-//! - **SV-9.** Under `durable = "always"`, an actor that cannot be saved returns to its last save in order to answer a read. It does so only
-//!   if asks and deliveries have made all changes since then, because their senders have been notified of the failure. Reminders
-//!   that have fired after that failure do not count, because they fire again.
+//! - **SV-9.** Without `within`, a state that cannot be saved ends its instance, and the next one starts from the last save. The messages
+//!   since that save fail. With `within`, they have been acknowledged, so the actor keeps its state and refuses every change that does not repair it.
 
 mod alarm;
 mod capture;
+mod encoding;
+mod ending;
 mod fate;
 mod held;
 mod machine;
 mod owed;
+pub(crate) mod sends;
 mod sharing;
 mod store;
 #[cfg(test)]
 mod tests;
 
 pub(crate) use alarm::{alarm, wake_after};
+pub(crate) use ending::Exit;
 pub(crate) use fate::{Fate, Fates};
 pub(crate) use held::{HeldSlot, LazyDeferral};
 pub(crate) use machine::RETRY;
-pub(crate) use store::{SaveReceipt, SaveWaiter};
+pub(crate) use store::{SaveReceipt, SaveWaiter, check_size};
 
 use super::{
     cell::{self, AnyCell, Head},
@@ -52,6 +56,8 @@ use crate::{
     table::ActorTables,
 };
 use capture::{Capture, CaptureBudget};
+use encoding::Encodings;
+use ending::Ending;
 use machine::{Save, SaveMachine, Step, Verdict, Version};
 use odeon_cluster::table::Flusher;
 use odeon_protocol::{
@@ -61,13 +67,14 @@ use odeon_protocol::{
 };
 use owed::OwedQueue;
 use parking_lot::{Mutex, MutexGuard};
+use sends::Sends;
 use sharing::SaveSharing;
 use std::{
     mem,
     panic::{AssertUnwindSafe, catch_unwind},
     sync::{
         Arc, Weak,
-        atomic::{AtomicU8, AtomicU64, Ordering},
+        atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering},
     },
     time::Duration,
 };
@@ -92,6 +99,7 @@ pub(crate) struct ActorSaves {
     pub(crate) workflow: WorkflowSlot,
     /// Each instance replaces the contents when it has loaded its state.
     pub(crate) tables: Option<Box<Mutex<ActorTables>>>,
+    pub(crate) encodings: Encodings,
     pub(super) stop_notice: StopNotice,
     /// Counts the calls of [`Self::may_change`], so that starting a handler takes no lock.
     changes: AtomicU64,
@@ -100,6 +108,14 @@ pub(crate) struct ActorSaves {
     /// The version after the last handler whose reply has to wait for a commit, although the actor saves lazily.
     strict_version: AtomicU64,
     sharing: SaveSharing,
+    /// Whether a handler or hook is running that may wait or block.
+    is_in_slow_step: AtomicBool,
+    /// Whether the running handler may have sent something that is still held.
+    has_open_sends: AtomicBool,
+    /// Whether the running handler has saved, so that its managed message counts as handled.
+    is_message_saved: AtomicBool,
+    /// Whether some state of this instance could not be saved. Until then, starting a handler takes no lock.
+    was_unsavable: AtomicBool,
     /// How often the actor has been reactivated under its grant.
     reactivations: AtomicU8,
     system: Weak<SystemInner>,
@@ -113,8 +129,10 @@ struct SavesState {
     changes: u64,
     /// The version when the last handler or hook ended.
     finished: Version,
-    /// The latest version that must not be given up for a read (SV-9).
-    kept: Version,
+    /// The version when the actor last spawned a task, which may know the changes so far.
+    last_spawn: Version,
+    sends: Option<Box<Sends>>,
+    ending: Option<Box<Ending>>,
     /// The actor has stopped taking messages and must be woken when it may continue.
     is_held: bool,
     capture: Option<Box<Capture>>,
@@ -139,8 +157,10 @@ pub(crate) enum SavePoint {
 }
 
 impl SavesState {
-    const fn must_hold(&self) -> bool {
-        self.machine.is_refused() || self.owed.len() >= OWED_MAX
+    fn must_hold(&self) -> bool {
+        self.machine.is_refused()
+            || self.owed.len() >= OWED_MAX
+            || self.sends.as_ref().is_some_and(|sends| sends.holds_messages())
     }
 
     fn next_step(&mut self, head: &Head) -> Step {
@@ -175,7 +195,9 @@ impl ActorSaves {
             owed: OwedQueue::new(),
             changes: 0,
             finished: Version::default(),
-            kept: Version::default(),
+            last_spawn: Version::default(),
+            sends: None,
+            ending: None,
             is_held: false,
             capture: None,
             budget: CaptureBudget::default(),
@@ -188,11 +210,16 @@ impl ActorSaves {
             policy,
             workflow: WorkflowSlot::default(),
             tables: policy.has_tables.then(|| Box::new(ActorTables::new(Flusher::new(0, 0), &[]).into())),
+            encodings: Encodings::default(),
             stop_notice: StopNotice::default(),
             changes: AtomicU64::new(0),
             changes_checked: AtomicU64::new(0),
             strict_version: AtomicU64::new(0),
             sharing: SaveSharing::default(),
+            is_in_slow_step: AtomicBool::new(false),
+            has_open_sends: AtomicBool::new(false),
+            is_message_saved: AtomicBool::new(false),
+            was_unsavable: AtomicBool::new(false),
             reactivations: AtomicU8::new(0),
             system: Arc::downgrade(system),
             state: Mutex::new(state),
@@ -210,6 +237,7 @@ impl ActorSaves {
 
     /// Records that `start` is about to run, and that the actor has no state yet.
     pub(crate) fn begin_start(&self) {
+        self.is_in_slow_step.store(true, Ordering::Relaxed);
         self.lock().saves_after_load = Some(false);
     }
 
@@ -240,24 +268,43 @@ impl ActorSaves {
     /// that excludes the runner (DY-4).
     #[inline]
     pub(crate) fn may_change(&self) {
+        self.encodings.outdate();
+        self.may_change_workflow();
+    }
+
+    /// Does the same as [`Self::may_change`] for a change that leaves the actor's fields alone.
+    #[inline]
+    pub(crate) fn may_change_workflow(&self) {
         self.changes.store(self.changes.load(Ordering::Relaxed) + 1, Ordering::Relaxed);
     }
 
-    /// Does the same as [`Self::may_change`] for code other than the handler of an ask or a delivery (SV-9).
-    pub(crate) fn may_change_unasked(&self) {
-        self.may_change();
-        if self.policy.always {
-            let mut state = self.lock();
-            state.kept = state.machine.version();
-        }
+    /// Does the same as [`Self::may_change`] for a handler, which may need the fields from before it.
+    #[inline]
+    pub(crate) fn begin_handler(&self) {
+        self.encodings.begin_handler();
+        self.may_change_workflow();
     }
 
-    /// Returns whether the actor cannot be saved, and may return to its last save (SV-9).
-    pub(crate) fn may_revert(&self) -> bool {
-        self.policy.always && !self.policy.has_unsaved_fields && {
-            let state = self.lock();
-            state.machine.is_written_off() && state.machine.is_committed(state.kept)
-        }
+    /// Records that no handler or hook is running.
+    #[inline]
+    pub(crate) fn end_step(&self, head: &Head) {
+        self.is_in_slow_step.store(false, Ordering::Relaxed);
+        self.seal_sends(head);
+    }
+
+    /// Records that a task is about to be spawned.
+    pub(crate) fn note_spawn(&self) {
+        let mut state = self.lock();
+        state.last_spawn = state.machine.version();
+    }
+
+    pub(crate) fn note_message_saved(&self) {
+        self.is_message_saved.store(true, Ordering::Relaxed);
+    }
+
+    /// Returns whether the handler that has ended had saved after its managed message was recorded.
+    pub(crate) fn take_message_saved(&self) -> bool {
+        self.is_message_saved.swap(false, Ordering::Relaxed)
     }
 
     /// Saves the changes so far at once, also under a lazy policy. The runner then has to call [`Self::save_if_due`].
@@ -308,11 +355,16 @@ impl ActorSaves {
         point: SavePoint,
         waiter: Option<SaveWaiter>,
     ) {
-        let (version, _) = self.versions();
+        self.seal_sends(cell.head());
+        let version = {
+            let mut state = self.lock();
+            state.finished = state.machine.version();
+            state.finished
+        };
         if point == SavePoint::MidHandler {
-            self.may_change_unasked();
+            self.may_change();
         }
-        self.save_version(cell, version, written, waiter);
+        self.save_version(cell, version.0, written, waiter);
     }
 
     /// Saves the state that the actor had at `version`. The replies that need a later version keep waiting.
@@ -340,7 +392,7 @@ impl ActorSaves {
         waiter: Option<SaveWaiter>,
     ) {
         let head = cell.head();
-        let result = match snapshot.bytes {
+        let result = match state.machine.end_error().map_or(snapshot.bytes, Err) {
             Ok(bytes) => match state.record(head, |machine| machine.begin(version, snapshot.hash)) {
                 Some(save) => {
                     drop(state);
@@ -348,14 +400,21 @@ impl ActorSaves {
                 }
                 None => Ok(()),
             },
+            Err(error) if state.machine.has_ended() => Err(error),
+            Err(error) if self.policy.always => {
+                state.abandon_changes(head, &error);
+                Err(error)
+            }
             Err(error) => {
+                self.was_unsavable.store(true, Ordering::Relaxed);
                 state.machine.cannot_save(version, error.clone());
                 head.system.unsaved.note(head, snapshot.size, &error);
                 Err(error)
             }
         };
-        self.release(state);
-        if result.is_ok() && self.workflow.awaits_commit() || self.tables.is_some() {
+        let must_end = state.ending.is_some();
+        self.release(state, Some(head));
+        if must_end || result.is_ok() && self.workflow.awaits_commit() || self.tables.is_some() {
             cell::signal(cell, SAVE_DUE);
         }
         store::notify(waiter, result);
@@ -367,14 +426,14 @@ impl ActorSaves {
         let mut state = self.lock();
         let Some(cell) = cell else {
             event(&mut state.machine);
-            return self.release(state);
+            return self.release(state, None);
         };
         let head = cell.head();
         state.record(head, event);
         if let (Err(error), true) = (result, state.machine.is_failing()) {
             head.system.unsaved.note(head, size, error);
         }
-        self.release(state);
+        self.release(state, Some(head));
         if result.as_ref().is_err_and(|error| error.reason() == Reason::Fenced) {
             // Another instance holds the name.
             return cell::end(cell, true);
@@ -406,23 +465,6 @@ impl ActorSaves {
         }
     }
 
-    /// Records that the actor has ended. Replies fail unless a save that is committed or in flight covers them.
-    pub(crate) fn end(&self, head: &Head) {
-        let text = format!("{} stopped before its state was saved", head.label());
-        let error = Error::ActorStopped { text, may_have_run: true };
-        if self.workflow.is_strict() {
-            // The handler did not finish, and a task may still send a reply that reveals its changes.
-            self.end_strict_step();
-        }
-        self.workflow.close(&error);
-        let mut state = self.lock();
-        if state.machine.is_failing() {
-            head.system.unsaved.lose(head);
-        }
-        state.record(head, |machine| machine.end(error));
-        self.release(state);
-    }
-
     /// Returns whether some change is neither committed nor in the save in flight.
     pub(crate) fn has_unsent_changes(&self) -> bool {
         let machine = &self.lock().machine;
@@ -450,19 +492,46 @@ impl ActorSaves {
         machine.is_failing() && !machine.is_refused()
     }
 
+    #[inline]
+    fn unsavable_error(&self) -> Option<Error> {
+        self.was_unsavable.load(Ordering::Relaxed).then(|| self.lock().machine.unsavable_error())?
+    }
+
+    /// Returns whether a handler has to shrink the state, and is undone otherwise (SV-9).
+    #[inline]
+    pub(crate) fn is_too_large(&self) -> bool {
+        self.unsavable_error().is_some_and(|error| error.reason() == Reason::TooBig)
+    }
+
+    /// Refuses a change while the acknowledged ones cannot be serialized, because it could not be undone (SV-9).
+    #[inline]
+    pub(crate) fn check_serializable(&self, head: &Head) -> Result {
+        let Some(error) = self.unsavable_error().filter(|error| error.reason() != Reason::TooBig) else {
+            return Ok(());
+        };
+        let actor = head.label();
+        let text = format!(
+            "{actor} takes no more changes, because it cannot be saved: {}. To return to its last save, run `odeon stop {actor} \
+             --discard-unsaved`",
+            error.text()
+        );
+        Err(Error::new(error.reason(), text))
+    }
+
     /// Returns whether everything is committed and no message was handled since the previous call.
     pub(crate) fn is_idle(&self, handled: u64) -> bool {
         let has_work = self.workflow.has_work();
         let mut state = self.lock();
-        state.handled.replace(handled) == Some(handled) && state.machine.is_clean() && !has_work
+        state.handled.replace(handled) == Some(handled) && state.machine.is_clean() && !state.has_sends() && !has_work
     }
 
-    /// Prepares for a deactivation. Returns the number of the last save, or `None` if some change is not committed.
+    /// Prepares for a deactivation. Returns the number of the last save, or `None` if some change is not committed or some message is held.
     pub(crate) fn unload(&self) -> Option<u64> {
+        self.encodings.clear();
         self.workflow.close(&Error::ActorStopped { text: "the actor was deactivated".to_owned(), may_have_run: true });
         let mut state = self.lock();
         (state.carried, state.handled) = (Vec::new(), None);
-        state.machine.last_committed()
+        state.machine.last_committed().filter(|_| !state.has_sends())
     }
 
     pub(crate) fn reactivations(&self) -> u8 {
@@ -531,12 +600,15 @@ impl ActorSaves {
         }
     }
 
-    /// Unlocks, and sends the replies that no longer wait.
-    fn release(&self, mut state: Locked<'_>) {
+    /// Unlocks, and sends the messages and then the replies that no longer wait (SN-1). `head` is `None` if the actor has been dropped.
+    fn release(&self, mut state: Locked<'_>, head: Option<&Head>) {
         let SavesState { machine, owed, capture, .. } = &mut *state;
         capture.take_if(|capture| !machine.needs_save(capture.version));
         let batch = owed.take_batch(machine);
-        drop(state);
+        match head {
+            Some(head) => self.send_committed(state, head),
+            None => drop(state),
+        }
         if batch.is_empty() {
             return;
         }

@@ -7,11 +7,12 @@ use crate::{
         clock,
     },
     error::{Error, Result},
+    state::read_fields,
 };
 use odeon_protocol::{
     Reason,
     control::Refusal,
-    limits::{OVERFLOW_ROOT_BYTES_MAX, STATE_BYTES_LARGE},
+    limits::{OVERFLOW_ROOT_BYTES_MAX, STATE_BYTES_LARGE, STATE_BYTES_MAX},
     simulated,
     state::{SaveId, StateBytes, StateSave},
     workflow::{StateTooBig, check_state_size, size_of_fields},
@@ -48,10 +49,7 @@ impl Snapshot {
         if size >= STATE_BYTES_LARGE && written.as_ref().is_ok_and(|state| size_of_fields(state) >= STATE_BYTES_LARGE) {
             head.system.activity.large(head);
         }
-        let bytes = written.and_then(|bytes| match check_state_size(&bytes) {
-            Ok(()) => Ok(StateBytes::from(bytes)),
-            Err(excess) => Err(too_big(head, excess)),
-        });
+        let bytes = written.and_then(|bytes| check_size(head, &bytes).map(|()| StateBytes::from(bytes)));
         Self { size, hash: bytes.as_ref().map_or(0, |bytes| hash_of(&bytes.0)), bytes }
     }
 }
@@ -62,13 +60,26 @@ pub(super) fn hash_of(bytes: &[u8]) -> u64 {
     hasher.finish()
 }
 
-fn too_big(head: &Head, StateTooBig { bytes, limit }: StateTooBig) -> Error {
-    let advice = match limit {
-        OVERFLOW_ROOT_BYTES_MAX => "Make fewer deliveries in one handler",
-        _ => "Store less in it, keep its rows in a table, or split it across several actors",
+/// Refuses a state that exceeds a limit.
+pub(crate) fn check_size(head: &Head, state: &[u8]) -> Result {
+    let Err(StateTooBig { bytes, limit }) = check_state_size(state) else { return Ok(()) };
+    let advice = match (limit, largest_field(state)) {
+        (OVERFLOW_ROOT_BYTES_MAX, _) => "Make fewer deliveries in one handler".to_owned(),
+        (STATE_BYTES_MAX, Some(field)) => {
+            format!(
+                "Its largest field is `{field}`. Store less in it, keep its rows in a table, or split the actor into several"
+            )
+        }
+        _ => "Store less in it, keep its rows in a table, or split it across several actors".to_owned(),
     };
     let text = format!("the state of {} is {bytes} bytes, but the limit is {limit}. {advice}", head.label());
-    Error::new(Reason::TooBig, text)
+    Err(Error::new(Reason::TooBig, text))
+}
+
+fn largest_field(state: &[u8]) -> Option<String> {
+    let fields = read_fields(state).ok()?.into_iter().filter(|field| !field.name.starts_with('#'));
+    let largest = fields.max_by_key(|field| field.value.len())?;
+    Some(largest.aliases.into_iter().next().unwrap_or(largest.name)).filter(|name| !name.is_empty())
 }
 
 pub(super) fn send(cell: &Arc<dyn AnyCell>, save: Save, bytes: StateBytes, waiter: Option<SaveWaiter>) {

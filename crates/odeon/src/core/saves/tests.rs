@@ -17,6 +17,7 @@ fn machine(always: bool) -> SaveMachine {
         always,
         within: WITHIN,
         idle: None,
+        transactional: None,
         has_unsaved_fields: false,
         has_tables: false,
     })

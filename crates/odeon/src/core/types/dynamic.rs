@@ -39,7 +39,6 @@ impl ActorType {
         if state.is_some() {
             options.on_stop = OnStop::Dormant;
         }
-        let is_transactional = state.as_ref().is_some_and(|state| state.is_transactional);
         let durable = state.map(StateDefinition::into_durable);
         Box::leak(Box::new(Self {
             name,
@@ -47,7 +46,7 @@ impl ActorType {
             options,
             async_hooks,
             has_returned_hook,
-            dynamic: Some(Box::new(DynamicClass { args, is_transactional, factory })),
+            dynamic: Some(Box::new(DynamicClass { args, factory })),
             durable,
             tasks: tasks.into_iter().map(Into::into).collect(),
             args_need_self_description: || false,

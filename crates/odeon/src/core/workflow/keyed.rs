@@ -187,7 +187,7 @@ impl Workflow<'_> {
                 self.state.record.shapes.insert(value.fingerprint, shape.clone());
             }
             replies::finish(&mut self.state.record, &key, &recorded.clone().map(|(value, _)| value));
-            self.saves.may_change();
+            self.saves.may_change_workflow();
             self.answer_keyed(slot.entry, askers, &recorded);
         }
     }

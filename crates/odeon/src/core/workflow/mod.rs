@@ -39,7 +39,7 @@ mod poll;
 mod requests;
 mod steps;
 mod tasks;
-mod transaction;
+pub(crate) mod transaction;
 mod unresolved;
 
 pub(crate) use changes::{Change, stage};
@@ -83,7 +83,7 @@ pub(crate) const WORKFLOW_TICK: u64 = 0;
 
 /// The workflow of an actor has been created.
 const PRESENT: u16 = 1;
-/// The running handler commits before it replies, as under `durable = "always"`.
+/// The running handler commits before it replies, although its actor has `within`.
 const STRICT: u16 = 2;
 /// See WD-1.
 const MANAGED: u16 = 4;
@@ -95,7 +95,7 @@ const FULL: u16 = 16;
 const STARTED: u16 = 32;
 /// The actor's last save deletes its state.
 const ERASING: u16 = 64;
-/// A `transactional` handler is running.
+/// A handler is running that can be undone.
 const IN_TRANSACTION: u16 = 128;
 /// The next reminder is due, but it is not committed (WD-3).
 const REMINDER_WAITS: u16 = 256;

@@ -1,116 +1,246 @@
-//! Undoes a handler of a `transactional` actor that returns an error.
+//! Undoes a handler of a durable actor that fails, or that leaves a state which cannot be saved.
+//!
+//! A handler that cannot fail needs no checkpoint. If its state cannot be saved, the actor restarts from its last save (SV-9).
 
 use super::IN_TRANSACTION;
 use crate::{
-    actor::{Actor, Outcome},
+    actor::{Actor, IntoOutcome, Outcome, marker},
     context::Context,
-    core::{cell::Head, saves::Fate, wire::caught},
+    core::{
+        cell::Head,
+        current,
+        saves::{ActorSaves, Fate, check_size},
+    },
     error::{Error, Result},
+    state::OnError,
 };
+use bytes::Bytes;
 use odeon_protocol::{
+    Reason,
+    control::OnStop,
     limits::{OUTBOX_BYTES_MAX, OVERFLOW_CHANGES_BYTES_MAX, WORKFLOW_BYTES_MAX},
-    workflow::{StateTooBig, check_state_size},
 };
-use std::any::Any;
+use std::{any::Any, marker::PhantomData, mem};
 
-/// The durable fields of an actor before a handler. `#[actor(.., transactional)]` puts one around each handler.
+/// One call of a handler. `#[actor(.., durable)]` puts one around each handler.
+///
+/// The compiler infers `K` from the handler's return type, which shows whether the handler can fail.
 #[derive(Debug)]
-pub struct Transaction {
-    /// It is `None` for a handler that takes `&self`.
-    before: Option<Result<Vec<u8>>>,
+pub struct Transaction<K> {
+    is_open: bool,
+    returns: PhantomData<fn(K)>,
 }
 
-/// Why a transaction is undone although its handler has succeeded.
-#[derive(Debug, thiserror::Error)]
-enum CannotCommit {
-    #[error("{}, so the message was undone", .0.text())]
-    Unserializable(Error),
-    #[error("the {part} would have {size} bytes, but the limit is {limit}, so the message was undone")]
-    TooLarge { part: &'static str, size: usize, limit: usize },
+/// The kinds of values that a handler can return.
+pub trait Returns {
+    /// Whether the value can be an error.
+    const CAN_FAIL: bool = false;
 }
 
-impl Transaction {
+impl Returns for marker::Value {}
+impl Returns for marker::Elsewhere {}
+impl<K> Returns for marker::Tried<K> {
+    const CAN_FAIL: bool = true;
+}
+
+impl<K: Returns> Transaction<K> {
     /// Begins a transaction. `reads` is set if the handler takes `&self`.
     pub fn begin<A: Actor>(actor: &A, ctx: &Context<A>, reads: bool) -> Self {
-        let head = ctx.cell().head();
-        Self::open(head);
-        Self { before: (!reads).then(|| write(head, actor)) }
+        Self { is_open: open(ctx.cell().head(), actor, reads, K::CAN_FAIL), returns: PhantomData }
     }
 
-    /// Returns the handler's outcome, after undoing the handler if it has failed or its state cannot be saved.
+    /// Converts what the handler has returned.
+    pub fn outcome<R>(&self, returned: impl IntoOutcome<R, K>) -> Outcome<R> {
+        returned.into_outcome()
+    }
+
+    /// Returns the outcome of the handler of `message`, after undoing the handler if necessary.
     ///
     /// # Panics
     ///
     /// Panics if the earlier state cannot be restored. The actor then restarts from its saved state.
-    pub fn end<A: Actor, R>(self, actor: &mut A, ctx: &Context<A>, outcome: Outcome<R>) -> Outcome<R> {
-        let head = ctx.cell().head();
-        let undo = self.before.zip(head.kind.state()).map(|(before, durable)| {
-            move |actor: &mut A| {
-                let before = before?;
-                let has_changed = write(head, actor).ok().as_ref() != Some(&before);
-                durable.read(actor, &before).map(|_| has_changed)
-            }
-        });
-        Self::close(head, actor, outcome, undo)
-    }
-
-    /// Begins a transaction whose caller remembers the actor's fields.
-    pub(crate) fn open(head: &Head) {
-        head.saves.iter().for_each(|saves| saves.workflow.set(IN_TRANSACTION, true));
-    }
-
-    /// Ends a transaction. `undo` restores the fields, and returns whether they had changed. A handler that only reads has none.
-    pub(crate) fn close<A: Actor, R>(
-        head: &Head,
+    pub fn end<A: Actor, R>(
+        self,
         actor: &mut A,
+        ctx: &Context<A>,
+        message: &'static str,
         outcome: Outcome<R>,
-        undo: Option<impl FnOnce(&mut A) -> Result<bool>>,
     ) -> Outcome<R> {
-        let saves = head.saves.as_ref();
-        let outcome = match outcome {
-            Outcome::Failed(_) => outcome,
-            _ if undo.is_none() && saves.is_none_or(|saves| !saves.has_changed()) => outcome,
-            _ => check_size(head, actor).map_or_else(|why| Outcome::Failed(why.to_string()), |()| outcome),
-        };
-        let undone = if let Outcome::Failed(error) = &outcome {
-            let had_changes = undo.map_or(Ok(false), |undo| undo(actor));
-            let had_changes =
-                had_changes.unwrap_or_else(|why| panic!("cannot undo the handler after its error ({error}): {why}"));
-            (discard_staged(head) || had_changes).then_some(error)
-        } else {
-            None
-        };
-        saves.iter().for_each(|saves| saves.workflow.set(IN_TRANSACTION, false));
-        match (saves.and_then(|saves| saves.take_fate()), undone) {
-            (Some(fate), Some(error)) => {
-                fate.undo(format!("{}: the reply depends on changes that were undone: {error}", head.label()));
-            }
-            (fate, _) => fate.into_iter().for_each(Fate::keep),
+        let head = ctx.cell().head();
+        if !self.is_open {
+            end_unopened(head);
+            return outcome;
         }
-        outcome
+        let failure = if let Outcome::Failed(text) = &outcome { Some(text.as_str()) } else { None };
+        let refusal = close(head, actor, message, failure, &mut |actor, before| restore(head, actor, before));
+        refusal.map_or(outcome, |error| refuse(head, message, error))
     }
+}
+
+/// Returns whether the fields had changed.
+fn restore(head: &Head, actor: &mut dyn Any, before: Result<Bytes>) -> Result<bool> {
+    let before = before?;
+    if head.encode_fields(actor).is_ok_and(|now| now == before) {
+        return Ok(false);
+    }
+    head.kind.state().map_or(Ok(false), |durable| durable.read(actor, &before).map(|_| true))
+}
+
+/// Opens a transaction if the handler that begins may have to be undone, and returns whether it has.
+pub(crate) fn open(head: &Head, actor: &dyn Any, reads: bool, can_fail: bool) -> bool {
+    let Some(saves) = &head.saves else { return false };
+    // A managed message would be repeated after a restart, so its failure has to be recorded instead.
+    let is_needed = match saves.policy.on_error() {
+        OnError::Undo => true,
+        OnError::UndoAndRestart => can_fail || saves.workflow.is_managed(),
+        OnError::Keep if saves.policy.always => saves.workflow.is_managed(),
+        OnError::Keep => !reads && !saves.workflow.is_managed() && saves.is_too_large(),
+    };
+    if is_needed {
+        saves.workflow.set(IN_TRANSACTION, true);
+    }
+    if is_needed && !reads {
+        saves.encodings.begin_checkpoint(|| head.encode_fields(actor).map(Bytes::from));
+    }
+    is_needed
+}
+
+/// Ends a handler without a transaction. Its tells must not be overtaken by its reply, which follows at once.
+pub(crate) fn end_unopened(head: &Head) {
+    head.saves.iter().for_each(|saves| saves.seal_sends(head));
+}
+
+/// Puts the fields of a checkpoint back into an actor, and returns whether they had changed.
+type Restore<'a> = &'a mut dyn FnMut(&mut dyn Any, Result<Bytes>) -> Result<bool>;
+
+/// Ends an open transaction. `failure` is the handler's error. Returns the error that replaces its outcome if it cannot be saved.
+pub(crate) fn close(
+    head: &Head,
+    actor: &mut dyn Any,
+    message: &'static str,
+    failure: Option<&str>,
+    restore: Restore<'_>,
+) -> Option<Error> {
+    let saves = head.saves.as_ref()?;
+    let checkpoint = saves.encodings.take_checkpoint();
+    let failure = failure.filter(|_| saves.policy.on_error() != OnError::Keep);
+    let checked = match (failure, &checkpoint) {
+        (Some(_), _) => Ok(()),
+        (None, Some(_)) => checked_fields(head, saves, actor).map(|fields| saves.encodings.set_current(fields)),
+        (None, None) => check_staged(head, saves),
+    };
+    let refusal = checked.err().map(|error| undone(&error));
+    let cause = refusal.as_ref().map(Error::text).or_else(|| failure.map(str::to_owned));
+    saves.workflow.set(IN_TRANSACTION, false);
+    let fate = saves.take_fate();
+    let Some(cause) = cause else {
+        fate.into_iter().for_each(Fate::keep);
+        saves.seal_sends(head);
+        return None;
+    };
+    let may_have_written = checkpoint.is_some();
+    let had_fields = checkpoint.map_or(Ok(false), |before| restore(actor, before));
+    let had_fields =
+        had_fields.unwrap_or_else(|why| panic!("cannot undo the handler after its error ({cause}): {why}"));
+    let had_staged = discard_staged(saves);
+    let text = format!("{}: the reply depends on changes that were undone: {cause}", head.label());
+    match fate {
+        Some(fate) if had_fields || had_staged => fate.undo(text.clone()),
+        fate => fate.into_iter().for_each(Fate::keep),
+    }
+    let had_sends = saves.discard_open_sends(head, || Error::Handler(text));
+    if (had_fields || had_staged || had_sends) && saves.policy.on_error() == OnError::UndoAndRestart {
+        let restarts = may_have_written && saves.policy.has_unsaved_fields && !frees_name(head);
+        if restarts {
+            saves.request_restart();
+        }
+        if refusal.is_none() {
+            log_first_undo(head, message, restarts);
+        }
+    }
+    refusal
+}
+
+/// Fails the current message, whose handler has succeeded but was undone.
+pub(crate) fn refuse<R>(head: &Head, message: &'static str, error: Error) -> Outcome<R> {
+    let reply = current::take_reply(head);
+    if reply.slot().is_none() {
+        return Outcome::Failed(error.text());
+    }
+    head.note_failure(message, &error.text());
+    reply.held().fail(error);
+    Outcome::Deferred
+}
+
+/// Prepares a save in the middle of a handler or hook, and makes a later undo return to this point. It changes nothing if it fails.
+pub(crate) fn set_save_point(head: &Head, saves: &ActorSaves, actor: &dyn Any) -> Result {
+    let fields = checked_fields(head, saves, actor)?;
+    saves.encodings.advance_checkpoint(&fields);
+    saves.encodings.set_current(fields);
+    saves.take_fate().into_iter().for_each(Fate::keep);
+    if saves.workflow.is_managed() {
+        saves.note_message_saved();
+    }
+    Ok(())
+}
+
+/// Returns whether the actor was created with `OnStop::Free`, so that a restart would lose its name and its arguments.
+fn frees_name(head: &Head) -> bool {
+    head.with_extra(|extra| extra.policy.as_ref().is_some_and(|policy| policy.on_stop == OnStop::Free))
+}
+
+fn undone(error: &Error) -> Error {
+    Error::from_wire(error.reason(), format!("{}. The message was undone", error.text()), true)
+}
+
+fn log_first_undo(head: &Head, message: &'static str, restarts: bool) {
+    if !head.kind.state().is_some_and(|durable| durable.note_undo(message)) {
+        return;
+    }
+    let restart = match restarts {
+        true => {
+            " The actor restarts, because it has fields that are not saved. Declare it `transactional` to keep them as they are."
+        }
+        false => "",
+    };
+    tracing::warn!(
+        actor = %head.label(),
+        "the handler of {message} has failed, so its changes and the messages that it has sent were undone. To keep them, declare the \
+         actor with `transactional = false`.{restart} This is logged once"
+    );
 }
 
 /// Discards the handler's changes to the workflow, and returns whether there were any.
-fn discard_staged(head: &Head) -> bool {
-    head.saves.as_ref().filter(|saves| saves.workflow.is_present()).is_some_and(|saves| {
+fn discard_staged(saves: &ActorSaves) -> bool {
+    saves.workflow.is_present() && {
         let mut state = saves.workflow.lock();
         state.is_rolled_back = true;
-        !std::mem::take(&mut state.staged).is_empty()
-    })
+        !mem::take(&mut state.staged).is_empty()
+    }
 }
 
-fn write(head: &Head, actor: &dyn Any) -> Result<Vec<u8>> {
-    let carried = head.saves.as_ref().map(|saves| saves.carried()).unwrap_or_default();
-    head.kind.state().map_or(Ok(Vec::new()), |durable| caught(|| durable.write(actor, &carried)))
+/// Encodes the fields, and checks that the running handler's changes can be saved.
+fn checked_fields(head: &Head, saves: &ActorSaves, actor: &dyn Any) -> Result<Bytes> {
+    let fields = head.encode_fields(actor)?;
+    check_size(head, &fields)?;
+    check_staged(head, saves)?;
+    Ok(fields.into())
 }
 
-fn check_size(head: &Head, actor: &dyn Any) -> Result<(), CannotCommit> {
-    check_state_size(&write(head, actor).map_err(CannotCommit::Unserializable)?)
-        .map_err(|StateTooBig { bytes, limit }| CannotCommit::TooLarge { part: "state", size: bytes, limit })?;
-    let Some(saves) = head.saves.as_ref().filter(|saves| saves.workflow.is_present()) else { return Ok(()) };
-    let check =
-        |part, size, limit| if size > limit { Err(CannotCommit::TooLarge { part, size, limit }) } else { Ok(()) };
+fn check_staged(head: &Head, saves: &ActorSaves) -> Result {
+    if !saves.workflow.is_present() || !saves.workflow.is_in_transaction() {
+        return Ok(());
+    }
+    let check = |part, size, limit| {
+        if size <= limit {
+            return Ok(());
+        }
+        let actor = head.label();
+        let text = format!(
+            "{actor}: the {part} would have {size} bytes, but the limit is {limit}. Make fewer or smaller ones"
+        );
+        Err(Error::new(Reason::TooBig, text))
+    };
     let workflow = saves.workflow.lock();
     check("tasks and reminders", workflow.size_with_staged(), WORKFLOW_BYTES_MAX)?;
     let deliveries @ OVERFLOW_CHANGES_BYTES_MAX.. = workflow.size_of_staged_deliveries() else { return Ok(()) };

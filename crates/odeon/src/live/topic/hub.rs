@@ -2,7 +2,7 @@
 
 use super::subscriber::Subscriber;
 use crate::{
-    core::{clock, current, envelope::MessageTable, wire},
+    core::{clock, current, envelope::MessageTable, saves::sends, wire},
     error::{Error, Result},
     message::Message,
     shape::WrittenAs,
@@ -35,6 +35,50 @@ pub(crate) struct Publication {
     pub(super) type_id: u64,
     pub(super) written: WrittenAs,
     pub(super) body: Box<[u8]>,
+}
+
+/// A serialized message that gets its number when it is sent.
+pub(crate) struct OutgoingPublication {
+    system: Arc<SystemInner>,
+    topic: Arc<str>,
+    table: &'static MessageTable,
+    body: Vec<u8>,
+    /// The length of the body's postcard part.
+    postcard_bytes: usize,
+}
+
+impl OutgoingPublication {
+    pub(crate) const fn bytes(&self) -> usize {
+        self.body.len()
+    }
+
+    pub(crate) fn send(&self) -> Result {
+        if let Some(fenced) = current::fenced(false) {
+            return Err(fenced);
+        }
+        let Self { system, topic, table, body, postcard_bytes } = self;
+        let mut numbers = system.topics.numbers.lock();
+        if numbers.len() >= TOPICS_MAX {
+            numbers.clear();
+        }
+        let number = numbers.get(topic).copied();
+        let header = Header {
+            codec: Codec::Postcard,
+            flags: if number.is_none() { flags::OPENS } else { 0 },
+            from: system.me(),
+            // The time distinguishes it from a later client that gets the same address.
+            to_epoch: *system.topics.id.get_or_init(|| fnv1a(&format!("{} {}", system.me(), clock::fine()))),
+            sequence: number.unwrap_or(0),
+            correlation: *postcard_bytes as u64,
+            type_id: table.type_id,
+            fingerprint: table.fingerprint,
+            ..Header::new(Kind::Publish)
+        };
+        let frame = Frame::new(header, &[Extension::To(topic)], body);
+        system.backend().publish(table, &frame)?;
+        numbers.insert(topic.clone(), header.sequence.wrapping_add(1));
+        Ok(())
+    }
 }
 
 /// See the module documentation.
@@ -81,38 +125,20 @@ impl TopicHub {
     }
 
     pub(crate) fn publish<M: Message>(
-        &self,
         system: &Arc<SystemInner>,
         topic: &Arc<str>,
         message: &M,
         table: &'static MessageTable,
     ) -> Result {
         check_topic(topic).map_err(Error::Unsupported)?;
-        if let Some(fenced) = current::fenced(false) {
-            return Err(fenced);
-        }
         let (body, postcard_bytes) = current::looking(|| encode(message, table))?;
-        let mut numbers = self.numbers.lock();
-        if numbers.len() >= TOPICS_MAX {
-            numbers.clear();
-        }
-        let number = numbers.get(topic).copied();
-        let header = Header {
-            codec: Codec::Postcard,
-            flags: if number.is_none() { flags::OPENS } else { 0 },
-            from: system.me(),
-            // The time distinguishes it from a later client that gets the same address.
-            to_epoch: *self.id.get_or_init(|| fnv1a(&format!("{} {}", system.me(), clock::fine()))),
-            sequence: number.unwrap_or(0),
-            correlation: postcard_bytes as u64,
-            type_id: table.type_id,
-            fingerprint: table.fingerprint,
-            ..Header::new(Kind::Publish)
-        };
-        let frame = Frame::new(header, &[Extension::To(topic)], &body);
-        system.backend().publish(table, &frame)?;
-        numbers.insert(topic.clone(), header.sequence.wrapping_add(1));
-        Ok(())
+        sends::publish(OutgoingPublication {
+            system: system.clone(),
+            topic: topic.clone(),
+            table,
+            body,
+            postcard_bytes,
+        })
     }
 
     /// Passes a publication to the subscribers. The current system must be set.

@@ -3,7 +3,7 @@
 mod hub;
 mod subscriber;
 
-pub(crate) use hub::{Publication, SubscriptionGuard, TopicHub};
+pub(crate) use hub::{OutgoingPublication, Publication, SubscriptionGuard, TopicHub};
 
 use crate::{
     actor::{Actor, Handler},
@@ -11,6 +11,7 @@ use crate::{
     core::{
         AnyCell, current,
         envelope::{MessageTable, TellPath},
+        saves::sends,
     },
     error::{Error, Result},
     message::Message,
@@ -74,12 +75,14 @@ impl<M: Message> Topic<M> {
 
     /// Sends a message to the current subscribers on all hosts. It never waits for them, and the message is not stored.
     ///
+    /// A durable actor publishes after the commit of its handler, and not at all if that handler is undone.
+    ///
     /// # Errors
     ///
     /// Returns `Error::TooBig` if the message exceeds 120 KiB, `Error::Full` if this host's agent is 8 MiB behind, and
     /// `Error::Unreachable` if the connection to the agent is lost. Also fails if the topic's name is invalid.
     pub fn publish(&self, message: M) -> Result {
-        self.system.topics.publish(&self.system, &self.name, &message, TellPath::<M>::to_any().table())
+        TopicHub::publish(&self.system, &self.name, &message, TellPath::<M>::to_any().table())
     }
 
     /// Subscribes outside of an actor. Once this has returned, the subscription receives the messages from every reachable host.
@@ -169,7 +172,7 @@ impl<M: Message> Subscription<M> {
 
     /// Returns the next message if one is available, without waiting.
     pub fn try_next(&mut self) -> Option<Result<M, Missed>> {
-        match self.poll(&task::Context::from_waker(Waker::noop())) {
+        match self.poll_buffer(&task::Context::from_waker(Waker::noop())) {
             Poll::Ready(next) => next,
             Poll::Pending => None,
         }
@@ -186,6 +189,14 @@ impl<M: Schema + 'static> Subscription<M> {
     }
 
     pub(crate) fn poll(&self, cx: &task::Context<'_>) -> Poll<Option<Result<M, Missed>>> {
+        let polled = self.poll_buffer(cx);
+        if polled.is_pending() {
+            sends::release_for_wait();
+        }
+        polled
+    }
+
+    fn poll_buffer(&self, cx: &task::Context<'_>) -> Poll<Option<Result<M, Missed>>> {
         let SubscriptionGuard { system, topic, .. } = &self.guard;
         let decode = |publication: Arc<Publication>| {
             let _here = current::enter_system(system);

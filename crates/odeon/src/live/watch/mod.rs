@@ -20,7 +20,7 @@ pub(crate) use watchers::{WATCH_ENTRY, WatchRequest, Watchers, accept, notify};
 use crate::{
     actor::{Actor, Handler},
     context::Context,
-    core::AnyCell,
+    core::{AnyCell, saves::sends},
     reference::RawRef,
     system::System,
 };
@@ -134,6 +134,9 @@ impl Future for Watch {
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut task::Context<'_>) -> Poll<Terminated> {
         let polled = Pin::new(&mut self.terminated).poll(cx);
+        if polled.is_pending() {
+            sends::release_for_wait();
+        }
         polled.map(|sent| sent.expect("the guard keeps the sender until it has sent"))
     }
 }

@@ -109,7 +109,7 @@ macro_rules! ledger {
             waiters: Vec<ReplyTo<u64>>,
         }
 
-        #[actor($($options)*, durable = "always", state = count)]
+        #[actor($($options)*, durable, state = count)]
         impl $name {
             fn wait(&mut self, _: Wait, ctx: &mut Context<Self>) -> Deferred {
                 let (reply, deferred) = ctx.defer();
@@ -178,5 +178,5 @@ macro_rules! ledger {
     };
 }
 
-ledger!(Plain, "endings.plain");
+ledger!(Plain, "endings.plain", transactional = false);
 ledger!(Transactional, "endings.transactional", transactional);

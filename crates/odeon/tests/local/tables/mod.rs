@@ -98,7 +98,7 @@ async fn a_row_or_a_batch_that_is_too_large_is_refused_and_the_actor_continues()
     assert_fails(log.ask(Append(100, 60_000)).await, "Change fewer rows in one handler");
     let count = fill(&log).await;
     system.crash(&log).await;
-    assert_eq!((count, log.ask(Scan).await.unwrap()), (3053, 3053));
+    assert_eq!((count, log.ask(Scan).await.unwrap()), (3000, 3000), "the refused batch is undone");
 }
 
 #[tokio::test]
@@ -174,7 +174,7 @@ async fn several_tables_together_cannot_make_a_state_too_large() {
     let system = TestSystem::new();
     let twins = system.named::<Twins>("a");
     assert_fails(twins.ask(Append(50, 50_000)).await, "Change fewer rows");
-    assert_eq!(twins.ask(Append(30, 50_000)).await.unwrap(), 31);
+    assert_eq!(twins.ask(Append(30, 50_000)).await.unwrap(), 30);
     system.crash(&twins).await;
-    assert_eq!(twins.ask(Append(0, 0)).await.unwrap(), 31);
+    assert_eq!(twins.ask(Append(0, 0)).await.unwrap(), 30);
 }
