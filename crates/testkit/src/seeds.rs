@@ -72,7 +72,7 @@ where
 /// seed pass, the search continues, and the test prints the new seed.
 const fn recorded_seed(fault: Fault) -> u64 {
     match fault {
-        Fault::AnswerBeforeSave => 160,
+        Fault::AnswerBeforeSave => 181,
         Fault::AnswersGivenUp => 116,
         Fault::DedupeOff => 79,
         Fault::DeliverBeforeSave => 35,

@@ -10,9 +10,10 @@
 //!   twice.
 //! - **CS-6.** A restored backup contains every message that was acknowledged before the backup began. If it contains a message, it also
 //!   contains every message that was acknowledged before that one.
+//! - **CS-7.** A change that another actor has learned of, by a tell or a topic, is never lost or undone.
 
 use crate::convention::savers::{SaverEvent, WITHIN, is_lazy};
-use odeon_protocol::Time;
+use odeon_protocol::{Address, Time};
 use std::{collections::BTreeMap, iter, time::Duration};
 
 /// The time allowed for a save to reach the disks and for timers to fire.
@@ -33,6 +34,9 @@ pub(in crate::convention) enum Trouble {
 pub(in crate::convention) struct SavedCheck {
     pub(in crate::convention) trouble: Trouble,
     pub(in crate::convention) answered: u64,
+    pub(in crate::convention) observed: u64,
+    /// The witness that has started last.
+    pub(in crate::convention) witness: Option<Address>,
     /// For each handled message, the previous message and the time.
     taken: BTreeMap<u64, (u64, Time)>,
     savers: BTreeMap<u64, SaverHistory>,
@@ -85,6 +89,10 @@ impl SavedCheck {
     }
 
     pub(super) fn saw(&mut self, key: u64, event: &SaverEvent, now: Time) -> Result<(), String> {
+        if let SaverEvent::Witness(witness) = event {
+            self.witness = Some(witness.clone());
+            return Ok(());
+        }
         let (saver, taken) = (self.savers.entry(key).or_default(), &self.taken);
         let chain = |last: u64| iter::successors(Some(last), |id| taken.get(id).map(|(before, _)| *before));
         match *event {
@@ -96,7 +104,9 @@ impl SavedCheck {
             }
             SaverEvent::Begins { epoch, with } => {
                 if let Some(undone) = saver.promised.iter().find(|id| !chain(with).any(|held| held == **id)) {
-                    return Err(format!("begins under epoch {epoch} without {undone}, which was answered or loaded"));
+                    return Err(format!(
+                        "begins under epoch {epoch} without {undone}, which was answered, observed or loaded"
+                    ));
                 }
                 let oldest_lost = chain(saver.last).take_while(|id| *id != with).last();
                 match (self.trouble, oldest_lost.and_then(|id| taken.get(&id))) {
@@ -122,8 +132,15 @@ impl SavedCheck {
                 saver.promised.extend((!is_lazy(key)).then_some(id));
                 self.answers.extend((!is_lazy(key)).then_some((key, id, now)));
             }
+            SaverEvent::Observed(id) if !chain(saver.last).any(|held| held == id) => {
+                return Err(format!("has let a witness observe {id}, and its newest instance does not have it"));
+            }
+            SaverEvent::Observed(id) => {
+                self.observed += 1;
+                saver.promised.push(id);
+            }
             SaverEvent::Failed(ref why) if self.trouble == Trouble::None => return Err(format!("fails an ask: {why}")),
-            SaverEvent::Asked | SaverEvent::Failed(_) => {}
+            SaverEvent::Witness(_) | SaverEvent::Asked | SaverEvent::Failed(_) => {}
         }
         Ok(())
     }

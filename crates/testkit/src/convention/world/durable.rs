@@ -3,7 +3,7 @@
 use super::{AGREEMENT_TIMEOUT, ConventionWorld};
 use crate::convention::{
     checks::Trouble,
-    savers::{SAVERS, name_of, put},
+    savers::{SAVERS, create_witness, name_of, put},
 };
 use odeon_protocol::operator::OperatorCommand;
 use std::time::Duration;
@@ -12,6 +12,7 @@ impl ConventionWorld {
     pub(in crate::convention) fn durable_actors(&mut self) -> Result<(), String> {
         self.quiet = true;
         self.form()?;
+        self.in_some_worker(create_witness);
         self.idle_for(300)?;
         // One host is drained and restarted while the others send asks.
         let leaving = self.random.below(3) as usize;
@@ -45,6 +46,7 @@ impl ConventionWorld {
 
         self.checks.saved.trouble = Trouble::Any;
         for _ in 0..4 {
+            self.in_some_worker(create_witness);
             self.inject();
             self.put_for(1500, &[0, 1, 2])?;
         }
@@ -53,7 +55,11 @@ impl ConventionWorld {
         }
         self.until_newcomer_is_admitted()?;
         self.until_agreed(AGREEMENT_TIMEOUT)?;
-        self.until_savers_answer()
+        self.until_savers_answer()?;
+        if self.checks.saved.observed == 0 {
+            return Err("no witness has observed a change".to_owned());
+        }
+        Ok(())
     }
 
     pub(super) fn operate(&mut self, command: OperatorCommand) {
@@ -85,7 +91,8 @@ impl ConventionWorld {
 
     pub(super) fn put(&self, asker: usize, key: u64) {
         let machine = &self.machines[asker];
-        machine.within(|_| machine.programs.lock().first_mut().map(|program| program.spawn(|system| put(system, key))));
+        let put = |system| put(system, key, self.checks.saved.witness.clone());
+        machine.within(|_| machine.programs.lock().first_mut().map(|program| program.spawn(put)));
     }
 
     pub(super) fn until_savers_answer(&mut self) -> Result<(), String> {
