@@ -145,6 +145,8 @@ pub(crate) struct StatePolicy {
     /// Whether the actor has fields besides its state, which a move would reset.
     pub(crate) has_unsaved_fields: bool,
     pub(crate) has_tables: bool,
+    /// Whether a saved field has an opaque type, which a handler may be able to change through `&self`.
+    pub(crate) has_opaque_fields: bool,
 }
 
 /// What becomes of the changes of a handler that fails.
@@ -255,6 +257,7 @@ impl<A> fmt::Debug for Durable<A> {
 impl ErasedDurable {
     pub(crate) fn new(access: Box<dyn StateAccess>, own: Vec<ShapeField>, has_unsaved_fields: bool) -> Self {
         let has_tables = own.iter().any(|field| field.shape.has_table());
+        let has_opaque_fields = own.iter().any(|field| field.shape.has_opaque());
         Self {
             access,
             upgrades: Vec::new(),
@@ -270,6 +273,7 @@ impl ErasedDurable {
                 expire: None,
                 has_unsaved_fields,
                 has_tables,
+                has_opaque_fields,
             },
         }
     }

@@ -19,6 +19,7 @@ mod overflow;
 mod pipes;
 mod poll;
 mod progress;
+mod reads;
 mod reminders;
 mod review;
 mod round_trips;

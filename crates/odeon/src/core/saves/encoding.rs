@@ -53,6 +53,11 @@ impl Encodings {
         self.kept.lock().checkpoint = Some(fields);
     }
 
+    /// Does the same for a handler that only reads, given the present fields.
+    pub(super) fn set_checkpoint(&self, fields: Bytes) {
+        self.kept.lock().checkpoint = Some(Ok(fields));
+    }
+
     /// Makes an undo of the running handler return to these fields.
     pub(crate) fn advance_checkpoint(&self, fields: &Bytes) {
         if let Some(checkpoint) = &mut self.kept.lock().checkpoint {

@@ -28,6 +28,7 @@ mod fate;
 mod held;
 mod machine;
 mod owed;
+pub(crate) mod read_check;
 pub(crate) mod sends;
 mod sharing;
 mod store;
@@ -100,6 +101,7 @@ pub(crate) struct ActorSaves {
     /// Each instance replaces the contents when it has loaded its state.
     pub(crate) tables: Option<Box<Mutex<ActorTables>>>,
     pub(crate) encodings: Encodings,
+    reads: read_check::ReadSampler,
     pub(super) stop_notice: StopNotice,
     /// Counts the calls of [`Self::may_change`], so that starting a handler takes no lock.
     changes: AtomicU64,
@@ -211,6 +213,7 @@ impl ActorSaves {
             workflow: WorkflowSlot::default(),
             tables: policy.has_tables.then(|| Box::new(ActorTables::new(Flusher::new(0, 0), &[]).into())),
             encodings: Encodings::default(),
+            reads: read_check::ReadSampler::default(),
             stop_notice: StopNotice::default(),
             changes: AtomicU64::new(0),
             changes_checked: AtomicU64::new(0),

@@ -20,6 +20,7 @@ fn machine(always: bool) -> SaveMachine {
         transactional: None,
         has_unsaved_fields: false,
         has_tables: false,
+        has_opaque_fields: false,
     })
 }
 

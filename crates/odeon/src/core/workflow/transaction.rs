@@ -9,7 +9,7 @@ use crate::{
     core::{
         cell::Head,
         current,
-        saves::{ActorSaves, Fate, check_size},
+        saves::{ActorSaves, Fate, check_size, read_check::ReadCheck},
     },
     error::{Error, Result},
     state::OnError,
@@ -28,6 +28,7 @@ use std::{any::Any, marker::PhantomData, mem};
 #[derive(Debug)]
 pub struct Transaction<K> {
     is_open: bool,
+    read_check: Option<ReadCheck>,
     returns: PhantomData<fn(K)>,
 }
 
@@ -46,7 +47,10 @@ impl<K> Returns for marker::Tried<K> {
 impl<K: Returns> Transaction<K> {
     /// Begins a transaction. `reads` is set if the handler takes `&self`.
     pub fn begin<A: Actor>(actor: &A, ctx: &Context<A>, reads: bool) -> Self {
-        Self { is_open: open(ctx.cell().head(), actor, reads, K::CAN_FAIL), returns: PhantomData }
+        let head = ctx.cell().head();
+        let read_check = if reads { ReadCheck::begin(head, actor) } else { None };
+        let is_open = open(head, actor, reads, K::CAN_FAIL || read_check.is_some());
+        Self { is_open, read_check, returns: PhantomData }
     }
 
     /// Converts what the handler has returned.
@@ -67,6 +71,8 @@ impl<K: Returns> Transaction<K> {
         outcome: Outcome<R>,
     ) -> Outcome<R> {
         let head = ctx.cell().head();
+        let outcome =
+            self.read_check.and_then(|check| check.end(head, actor, message)).map_or(outcome, Outcome::Failed);
         if !self.is_open {
             end_unopened(head);
             return outcome;
