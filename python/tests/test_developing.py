@@ -139,9 +139,10 @@ def test_a_crashing_version_is_reverted_a_rename_is_refused_and_an_upgrade_is_de
 @pytest.mark.timeout(300)
 def test_the_printed_command_deploys_over_an_actor_that_cannot_be_saved(project):
     edit(actors := project / "src/my_shop/actors.py", "+= add.by", "+= add.by / 2")
+    edit(actors, "durable=True", 'durable=True, within="1s"')
     with reloading(project, WEB_ADDRESS=f"127.0.0.1:{free_port()}") as (cluster, log):
         log.up_to()
-        assert "cannot be serialized" in cluster.run("ask", "my-shop.counter/a", "Add", "{}").stderr
+        assert "expected int, but got float" in cluster.run("ask", "my-shop.counter/a", "Add", "{}").stderr
         edit(actors, " / 2", "")
         [command] = re.findall(r"the error names to `odeon (.*?)`", log.up_to())
         cluster.odeon(*shlex.split(command), "--discard-unsaved")
