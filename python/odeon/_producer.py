@@ -12,7 +12,7 @@ from . import _native, _raised, _tasks
 from ._actor import Actor, ActorOptions
 from ._loop import wait
 from ._message import TYPES, Message
-from ._methods import Method, is_async, yields
+from ._methods import Method, is_async
 
 _ITEMS_PER_TURN = 64
 """A generator that never awaits lets other tasks run after this many items."""
@@ -38,7 +38,9 @@ def streaming(handler: Method, options: ActorOptions) -> Method:
             raise TypeError(f"{handler.__qualname__} has to yield its items, but it returned {type(items).__name__}")
         # Later handlers may change a collection that belongs to the state.
         items = list(items) if isinstance(items, list | dict | set) else items
-        return _Production(actor, type(message), items, awaits_commits=options.durable and options.always and not reads).source
+        return _Production(
+            actor, type(message), items, awaits_commits=options.durable and options.always and not reads
+        ).source
 
     return reply
 
