@@ -400,6 +400,7 @@ fn start_placed(system: &Arc<SystemInner>, start: control::Start, spare_epochs: 
         parent: if here { start.parent.serial } else { Serial::default() },
         identity: start.global_name.map(|name| Box::new(HeldName { name, epoch: start.epoch })),
         recorded: true,
+        is_started_by_key: start.codec == WireCodec::Key,
         extra: Some(Box::new(extra)),
     };
     let cell = kind.make(system, start.codec, &start.args, birth)?;

@@ -14,6 +14,7 @@ use crate::{
         envelope::{RemoteFlow, RemoteOrigin},
         handler_names::find_external,
         reply::{AnySlot, AskFacts, ReplyHandle},
+        saves,
         types::BUILTIN,
         workflow::{Builtin, answer_needless_wake},
     },
@@ -296,6 +297,7 @@ impl Arrival<'_> {
 
     /// Returns the message as its original frame. Dropping its origin later has no effect, because it already has an outcome.
     fn give_back(&self, error: &Error) {
+        saves::note_refusal(self.cell);
         self.flow.give_back_frame(self.link, self.frame, error.reason(), &error.text());
     }
 

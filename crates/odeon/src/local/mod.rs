@@ -97,6 +97,10 @@ impl LocalDeclaration {
         Ok(Self { kind, args: spec.args.as_slice().into(), codec: spec.codec, policy, parent })
     }
 
+    fn is_by_key(&self) -> bool {
+        self.codec == WireCodec::Key
+    }
+
     /// Returns the declaration for a named actor that is started by a message.
     fn by_key(system: &SystemInner, name: &str) -> Result<Self> {
         let (type_name, key) = name.split_once('/').unwrap_or((name, ""));
@@ -119,7 +123,7 @@ impl LocalDeclaration {
 
     /// Returns the form in which the declaration outlives the program, if it has to.
     fn to_stored(&self) -> Option<StoredCreation> {
-        (self.codec != WireCodec::Key && self.kind.durable().is_some()).then(|| StoredCreation {
+        (!self.is_by_key() && self.kind.durable().is_some()).then(|| StoredCreation {
             type_name: self.kind.name.into(),
             args: self.args.clone(),
             codec: self.codec,

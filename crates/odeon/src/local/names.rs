@@ -567,6 +567,7 @@ fn make(
         parent: declaration.parent,
         identity: Some(Box::new(identity)),
         recorded: true,
+        is_started_by_key: declaration.is_by_key(),
         extra: Some(Box::new(Extra { policy, ..Extra::default() })),
     };
     declaration.make(system, birth)

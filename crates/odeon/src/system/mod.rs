@@ -22,7 +22,7 @@ pub use states::{SavedStates, States};
 
 use crate::{
     actor::Actor,
-    core::{ActorType, cell, current, scratch::panic_text},
+    core::{ActorType, cell, current, saves::sends, scratch::panic_text},
     error::{Error, Result},
     local::LocalSystem,
     message::Message,
@@ -220,7 +220,7 @@ impl System {
 
     /// Stops the actor at `target` gracefully, or kills it if `kill` is `true`.
     pub fn end(&self, target: &Address, kill: bool) {
-        crate::core::saves::sends::end(&RawRef::bound(&self.inner, target.clone()), kill);
+        sends::end(&RawRef::bound(&self.inner, target.clone()), kill);
     }
 
     /// Returns the name of this host.

@@ -6,7 +6,7 @@ use crate::{
         clock,
         deadlocks::{self, DeadlockQuery},
         envelope::{Envelope, MailboxEntry, MessageTable},
-        scheduler,
+        saves, scheduler,
         spin::SpinGuard,
         types,
     },
@@ -164,7 +164,10 @@ fn without_handler(cell: &Arc<dyn AnyCell>, entry: MailboxEntry, error: Error) -
             deadlocks::answer(cell.head(), envelope);
             Ok(())
         }
-        entry => Err(NotTaken::Refused(Box::new((entry, error)))),
+        entry => {
+            saves::note_refusal(cell);
+            Err(NotTaken::Refused(Box::new((entry, error))))
+        }
     }
 }
 

@@ -204,7 +204,7 @@ impl Head {
         let extra = birth.extra;
         let durable = kind.durable().filter(|_| birth.identity.is_some());
         Self {
-            saves: durable.map(|policy| Arc::new(ActorSaves::new(policy, &system))),
+            saves: durable.map(|policy| Arc::new(ActorSaves::new(policy, &system, birth.is_started_by_key))),
             inbox: SpinLock::new(Mailbox {
                 queue: Entries::default(),
                 state: CellState::Idle,
@@ -367,6 +367,8 @@ pub(crate) struct Birth {
     pub(crate) parent: Serial,
     pub(crate) identity: Option<Box<HeldName>>,
     pub(crate) recorded: bool,
+    /// Whether its arguments come from its key, so that nobody has created it explicitly.
+    pub(crate) is_started_by_key: bool,
     pub(crate) extra: Option<Box<Extra>>,
 }
 

@@ -21,7 +21,7 @@ use super::{
     grace,
     handoff::{HANDS_OFF, HANDS_OFF_IF_FREE},
     reply::{self, ReplyHandle},
-    saves::{IDLE_DUE, SAVE_DUE},
+    saves::{self, IDLE_DUE, SAVE_DUE},
     scheduler::{self, RunnerSeat, Task, schedule_last},
     scratch::{PollStep, Scratch, StepEnd, panic_text},
     timers,
@@ -442,6 +442,7 @@ impl RunningCell<'_> {
         if let Err(panic) = catch_unwind(AssertUnwindSafe(|| drop(envelope))) {
             self.head.note_panic("the drop of a message", &panic_text(&*panic));
         }
+        saves::note_refusal(self.task);
         // The previous message's save may have waited for this one.
         self.save_if_due();
     }

@@ -23,6 +23,10 @@ impl RunningCell<'_> {
     pub(super) fn start_saves(&self, saves: &ActorSaves) -> Result<(), Box<Error>> {
         // Either the state has never been saved, or `started` may have changed it.
         saves.may_change();
+        if saves.workflow.is_strict() {
+            // It has made a delivery or started a task, which others will rely on.
+            saves.existence.confirm();
+        }
         self.start_workflow(saves);
         saves.look_for_idleness(self.task);
         self.save_if_due();
@@ -87,6 +91,7 @@ impl RunningCell<'_> {
             self.body().checks |= WAITS_FOR_SAVES;
         }
         self.capture_if_slow(saves, envelope.table().awaits);
+        saves.existence.begin_handler();
         if !envelope.table().reads {
             saves.begin_handler();
         }
@@ -144,6 +149,11 @@ impl RunningCell<'_> {
             }
             self.advance_saves(saves);
         }
+        if saves.existence.is_unwanted()
+            && let Some(next) = self.erase_unwanted(saves)
+        {
+            return Some(next);
+        }
         if saves.must_end() {
             return Some(self.end_or_restart(saves));
         }
@@ -173,6 +183,18 @@ impl RunningCell<'_> {
             self.save(saves);
         }
         polled.holds_messages
+    }
+
+    /// Deletes an actor whose messages were all refused or undone, unless this instance is about to handle another one (SV-10).
+    fn erase_unwanted(&mut self, saves: &ActorSaves) -> Option<NextStep> {
+        let has_messages = !self.body().batch.is_empty() || self.head.load().0 > 0;
+        let may_erase = saves.fatal_error().is_none() && (saves.must_end() || !has_messages);
+        if !may_erase || !Workflow::open(self.task, saves).erase_if_empty() {
+            return None;
+        }
+        // The agent returns the waiting messages of a name whose instances keep stopping without any progress.
+        self.head.handled.fetch_max(1, Ordering::Relaxed);
+        Some(self.stop())
     }
 
     /// Ends an instance that cannot be saved (SV-9), or replaces one whose unsaved fields may have a part of an undone handler.

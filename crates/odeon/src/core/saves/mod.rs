@@ -19,11 +19,13 @@
 //!   loses no acknowledged change.
 //! - **SV-9.** Without `within`, a state that cannot be saved ends its instance, and the next one starts from the last save. The messages
 //!   since that save fail. With `within`, they have been acknowledged, so the actor keeps its state and refuses every change that does not repair it.
+//! - **SV-10.** An actor that a message has started by its key is deleted again if all its messages are refused or undone. See `existence`.
 
 mod alarm;
 mod capture;
 mod encoding;
 mod ending;
+mod existence;
 mod fate;
 mod held;
 mod machine;
@@ -59,6 +61,7 @@ use crate::{
 use capture::{Capture, CaptureBudget};
 use encoding::Encodings;
 use ending::Ending;
+use existence::Existence;
 use machine::{Save, SaveMachine, Step, Verdict, Version};
 use odeon_cluster::table::Flusher;
 use odeon_protocol::{
@@ -101,6 +104,7 @@ pub(crate) struct ActorSaves {
     /// Each instance replaces the contents when it has loaded its state.
     pub(crate) tables: Option<Box<Mutex<ActorTables>>>,
     pub(crate) encodings: Encodings,
+    pub(crate) existence: Existence,
     reads: read_check::ReadSampler,
     pub(super) stop_notice: StopNotice,
     /// Counts the calls of [`Self::may_change`], so that starting a handler takes no lock.
@@ -191,7 +195,7 @@ impl SavesState {
 
 /// Methods that save the state.
 impl ActorSaves {
-    pub(crate) fn new(policy: StatePolicy, system: &Arc<SystemInner>) -> Self {
+    pub(crate) fn new(policy: StatePolicy, system: &Arc<SystemInner>, is_started_by_key: bool) -> Self {
         let state = SavesState {
             machine: SaveMachine::new(policy),
             owed: OwedQueue::new(),
@@ -213,6 +217,7 @@ impl ActorSaves {
             workflow: WorkflowSlot::default(),
             tables: policy.has_tables.then(|| Box::new(ActorTables::new(Flusher::new(0, 0), &[]).into())),
             encodings: Encodings::default(),
+            existence: Existence::new(is_started_by_key),
             reads: read_check::ReadSampler::default(),
             stop_notice: StopNotice::default(),
             changes: AtomicU64::new(0),
@@ -257,6 +262,7 @@ impl ActorSaves {
 
     /// Records the state that the actor starts from, and its fields that the actor's type does not know.
     pub(crate) fn loaded(&self, state: &[u8], carried: Vec<SavedField>) {
+        self.existence.confirm();
         let mut saves = self.lock();
         saves.machine.loaded(store::hash_of(state));
         saves.carried = carried;
@@ -292,6 +298,7 @@ impl ActorSaves {
     #[inline]
     pub(crate) fn end_step(&self, head: &Head) {
         self.is_in_slow_step.store(false, Ordering::Relaxed);
+        self.existence.end_handler();
         self.seal_sends(head);
     }
 
@@ -365,6 +372,7 @@ impl ActorSaves {
             state.finished
         };
         if point == SavePoint::MidHandler {
+            self.existence.confirm();
             self.may_change();
         }
         self.save_version(cell, version.0, written, waiter);
@@ -626,6 +634,14 @@ impl ActorSaves {
         }
         let fences = self.lock().owed.batch_sent();
         drop(fences);
+    }
+}
+
+/// Records that a message for this cell has been refused before it reached the mailbox (SV-10).
+#[cold]
+pub(crate) fn note_refusal(cell: &Arc<dyn AnyCell>) {
+    if cell.head().saves.as_ref().is_some_and(|saves| saves.existence.refuse_message()) {
+        cell::signal(cell, SAVE_DUE);
     }
 }
 

@@ -1,6 +1,6 @@
 //! Deletes an actor: first its state, and then its global name (WF-6).
 
-use super::{Workflow, message::answer, requests::ASKERS_MAX};
+use super::{ERASING, Workflow, message::answer, requests::ASKERS_MAX};
 use crate::{
     core::{
         ReplyHandle,
@@ -58,6 +58,15 @@ impl Workflow<'_> {
             let error = Error::Handler(format!("{actor} was not deleted, because {cause}"));
             self.state.deleters.drain(..).for_each(|asker| asker.fail(error.clone()));
         }
+    }
+
+    /// Makes the stop that follows delete the state, unless the actor has a receipt or an idempotency key. Returns whether it has.
+    pub(crate) fn erase_if_empty(&mut self) -> bool {
+        let is_empty = !self.state.record.has_unfinished_work() && self.state.record.replies.is_empty();
+        if is_empty {
+            self.saves.workflow.set(ERASING, true);
+        }
+        is_empty
     }
 
     /// Begins the deletion. It is saved, so that it continues after a restart.

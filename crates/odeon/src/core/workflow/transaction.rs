@@ -144,6 +144,7 @@ pub(crate) fn close(
         saves.seal_sends(head);
         return None;
     };
+    saves.existence.undo_handler();
     let may_have_written = checkpoint.is_some();
     let had_fields = checkpoint.map_or(Ok(false), |before| restore(actor, before));
     let had_fields =

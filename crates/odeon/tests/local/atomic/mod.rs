@@ -2,5 +2,6 @@
 #![allow(clippy::unwrap_used, reason = "a test's helpers may fail it")]
 
 mod effects;
+mod first_message;
 mod sends;
 mod undo;

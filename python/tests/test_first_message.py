@@ -1,0 +1,64 @@
+"""A first message that is refused or undone creates no actor under a real agent. This file is also its worker."""
+
+import asyncio
+import sys
+import time
+
+import pytest
+
+import odeon
+from hosts import dev_cluster
+
+
+class Add(odeon.Message[int]):
+    by: int
+
+
+class Total(odeon.Actor, name="first.total", durable=True):
+    value: int = 0
+
+    def add(self, add: Add) -> int:
+        self.value += add.by
+        if self.value < 0:
+            raise ValueError("negative")
+        return self.value
+
+
+@pytest.fixture(scope="module")
+def cluster():
+    with dev_cluster(f"{sys.executable} {__file__}") as cluster:
+        yield cluster
+
+
+def until_only(cluster, names):
+    deadline = time.monotonic() + 20
+    while True:
+        listed = [sorted(row["name"] for row in cluster.odeon(*command)) for command in (["names"], ["state", "list"])]
+        if listed == [names, names]:
+            return
+        assert time.monotonic() < deadline, listed
+        time.sleep(0.05)
+
+
+def test_a_refused_or_failed_first_message_leaves_no_name_and_no_state(cluster):
+    assert cluster.odeon("ask", "first.total/used", "Add", '{"by": 1}') == 1
+    for key in ("used", "new"):
+        for message, body in [("Add", '{"by": "many"}'), ("Add", '{"by": -5}'), ("Unknown", "{}")]:
+            assert cluster.run("ask", f"first.total/{key}", message, body).returncode != 0
+            until_only(cluster, ["first.total/used"])
+
+
+async def test_the_message_after_a_failed_first_one_creates_the_actor(cluster):
+    async def fail_and_succeed(total):
+        with pytest.raises(odeon.Handler, match="negative"):
+            await total.ask(Add(-1), timeout=30)
+        return await total.ask(Add(2), timeout=30)
+
+    totals = [cluster.system.named(Total, key) for key in range(50)]
+    assert await asyncio.gather(*map(fail_and_succeed, totals)) == [2] * 50
+    for total in totals:
+        assert await cluster.system.delete(total)
+
+
+if __name__ == "__main__":
+    odeon.run(Total, processes=1)
