@@ -234,3 +234,20 @@ async def test_the_tell_of_a_task_follows_the_commit_of_its_change(system):
     bank.kill()
     await system.settle()
     assert await bank.ask(BALANCES) == [1, 0]
+
+
+async def test_a_reset_keeps_subscriptions_tables_and_the_mailbox(system):
+    class Listener(Subject, name="atomic.listener"):
+        _cache: int = 0
+
+    async def subscribe(actor):
+        actor.rows.insert(0, "row")
+        await actor.ctx.subscribe(system.topic(Note, "events"))
+
+    listener = system.named(Listener, 1)
+    await listener.ask(awaiting(subscribe))
+    for text in "abc":
+        await listener.tell(DIVIDE_BY_ZERO)
+        system.topic(Note, "events").publish(Note(text))
+    await system.settle()
+    assert await listener.ask(awaiting(saved_effects)) == ["a", "b", "c", "row"]

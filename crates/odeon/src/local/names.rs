@@ -12,7 +12,7 @@ use crate::{
     backend::{BoxFuture, SendOutcome},
     core::{
         AnyCell, Envelope,
-        cell::{self, Birth, Extra, HeldName},
+        cell::{self, Birth, HeldName},
         clock,
         restarts::Restarts,
         timers::Later,
@@ -559,16 +559,13 @@ fn make(
     declaration: &LocalDeclaration,
 ) -> Result<Arc<dyn AnyCell>> {
     let identity = HeldName { name: name.clone(), epoch: epoch.fetch_add(1, Ordering::Relaxed) + 1 };
-    // A durable actor must not restart itself if that would free its name.
-    let frees_name = declaration.kind.durable().is_some() && declaration.policy.on_stop == super::OnStop::Free;
-    let policy = frees_name.then(|| Box::new(declaration.policy.clone()));
     let birth = Birth {
         serial: system.next_serial()?,
         parent: declaration.parent,
         identity: Some(Box::new(identity)),
         recorded: true,
         is_started_by_key: declaration.is_by_key(),
-        extra: Some(Box::new(Extra { policy, ..Extra::default() })),
+        extra: Some(Box::default()),
     };
     declaration.make(system, birth)
 }

@@ -154,15 +154,19 @@ pub(crate) struct StatePolicy {
 pub(crate) enum OnError {
     Keep,
     Undo,
-    /// They are undone, and an actor that has unsaved fields restarts, because the handler may have changed those too.
-    UndoAndRestart,
+    /// They are undone, and an actor that has unsaved fields is reset, because the handler may have changed those too.
+    UndoAndReset,
 }
 
 impl StatePolicy {
+    pub(crate) const fn may_be_reset(&self) -> bool {
+        self.has_unsaved_fields && matches!(self.on_error(), OnError::UndoAndReset)
+    }
+
     pub(crate) const fn on_error(&self) -> OnError {
         match self.transactional {
             Some(true) => OnError::Undo,
-            None if self.always => OnError::UndoAndRestart,
+            None if self.always => OnError::UndoAndReset,
             Some(false) | None => OnError::Keep,
         }
     }

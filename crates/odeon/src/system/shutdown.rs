@@ -11,9 +11,12 @@ use std::{
     time::Duration,
 };
 
+const POLL_INTERVAL: Duration = Duration::from_millis(10);
+
 impl SystemInner {
     /// Stops the ordinary actors, then the actors that stop last, and then the threads.
     pub(crate) async fn stop(self: &Arc<Self>) {
+        self.await_held_messages().await;
         self.say_stopping();
         self.backend().close().await;
         let waves = [(Wave::Most, STOP_GRACE / 4 * 3), (Wave::All, STOP_GRACE / 4), (Wave::Killed, STOP_GRACE / 10)];
@@ -39,10 +42,22 @@ impl SystemInner {
         self.end_rest();
     }
 
+    /// Lets durable actors send the messages that they hold, while their receivers still take messages (SN-5).
+    async fn await_held_messages(&self) {
+        let cells = self.registry.all();
+        let mut waiting = Vec::from_iter(cells.iter().filter_map(|cell| cell.head().saves.as_ref()?.watch_sends()));
+        for _ in 0..(STOP_GRACE / 4).as_millis() / POLL_INTERVAL.as_millis() {
+            waiting.retain(|has_sent| !has_sent());
+            if waiting.is_empty() {
+                return;
+            }
+            within(POLL_INTERVAL, std::future::pending(), &self.tokio).await;
+        }
+    }
+
     /// Waits for replies that other processes relay to their callers through this process. The actor that forwarded such an ask may
     /// already have moved, so only the process has to keep running.
     async fn await_relayed_replies(&self) {
-        const POLL_INTERVAL: Duration = Duration::from_millis(10);
         let mut slots = [self.backend().pending_asks(), self.replies.slots()].concat();
         slots.retain(|slot| matches!(slot.route(), ReplyRoute::Relayed(_)) && slot.is_open());
         for _ in 0..MOVE_OWED_WAIT.as_millis() / POLL_INTERVAL.as_millis() {

@@ -223,7 +223,8 @@ async fn a_deleted_sender_that_is_created_again_is_not_mistaken_for_a_repeat() {
 
 #[tokio::test]
 async fn a_delivery_that_is_returned_cancels_the_deletion_of_its_sender() {
-    for (number, keys) in [(1, &["b"][..]), (REJECTED, &["a", "b"])] {
+    // A receiver does not come to exist by a delivery that it rejects.
+    for (number, keys) in [(1, ["b"]), (REJECTED, ["a"])] {
         let system = TestSystem::new();
         system.named::<Office>("a").ask(Close(number)).await.unwrap();
         system.advance(Duration::from_secs(600)).await;

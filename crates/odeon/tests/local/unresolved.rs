@@ -80,7 +80,7 @@ async fn an_actor_with_a_rejected_delivery_is_neither_deleted_nor_expires() {
     payer.ask(Pay { count: 0, closes: true }).await.unwrap();
     system.advance(Duration::from_secs(600)).await;
     assert_eq!(system.keys::<Payer>().all().await.unwrap(), ["a"]);
-    assert!(system.delete(&system.named::<Closed>("c")).await.unwrap(), "its receipts are released");
+    assert!(system.keys::<Closed>().all().await.unwrap().is_empty(), "its receipts are released");
 }
 
 #[tokio::test]

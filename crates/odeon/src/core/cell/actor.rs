@@ -2,7 +2,7 @@
 //!
 //! User programs compile the generic code here once for each actor type, so work that does not need the type is done by [`Head`].
 
-use super::{AnyCell, Birth, Head};
+use super::{AnyCell, Birth, Head, HeldName};
 use crate::{
     actor::{Actor, Handler, Outcome},
     backend::BoxFuture,
@@ -131,19 +131,9 @@ impl Head {
                 return Ok(());
             };
             durable.check_tables(actor)?;
-            self.system.clock.until_checked().await;
-            let saved = match take_reloaded(self) {
-                Some(saved) => Some(saved),
-                None => self.system.backend().load_state(identity.name.clone(), identity.epoch).await?,
-            };
-            if let Some(saved) = saved {
-                let carried = durable.read(actor, &saved.0)?;
-                saves.workflow.load(self, &saved.0).await?;
-                saves.loaded(&saved.0, carried);
-            }
-            if let Some(tables) = &saves.tables {
-                *tables.lock() =
-                    ActorTables::new(Flusher::new(identity.epoch, saves.reactivations()), &durable.tables(actor));
+            match saves.reset_fields() {
+                Some(fields) => drop(durable.read(actor, &fields)?),
+                None => self.load_stored_state(identity, actor).await?,
             }
             if saves.end_load() {
                 untyped::save(&cell, actor, SavePoint::MidHandler).await?;
@@ -160,6 +150,25 @@ impl Head {
             let saved = self.system.backend().load_state(identity.name.clone(), identity.epoch).await?;
             saved.map(drop).ok_or(*error)
         }))
+    }
+
+    async fn load_stored_state(&self, identity: &HeldName, actor: &mut AnyActor) -> Result {
+        let (saves, durable) = self.saves_and_type()?;
+        self.system.clock.until_checked().await;
+        let saved = match take_reloaded(self) {
+            Some(saved) => Some(saved),
+            None => self.system.backend().load_state(identity.name.clone(), identity.epoch).await?,
+        };
+        if let Some(saved) = saved {
+            let carried = durable.read(actor, &saved.0)?;
+            saves.workflow.load(self, &saved.0).await?;
+            saves.loaded(&saved.0, carried);
+        }
+        if let Some(tables) = &saves.tables {
+            *tables.lock() =
+                ActorTables::new(Flusher::new(identity.epoch, saves.reactivations()), &durable.tables(actor));
+        }
+        Ok(())
     }
 
     /// Runs after `stopping`, and saves a durable actor's state for the next instance. `cell` is the cell of this head.
@@ -365,6 +374,12 @@ unsafe impl<A: Actor> AnyCell for Cell<A> {
             return Err(Error::other("the actor is not running"));
         };
         self.head.write_state(actor)
+    }
+
+    unsafe fn fields(&self) -> Result<Vec<u8>> {
+        // SAFETY: guaranteed by the caller.
+        let (actor, _) = unsafe { self.live() }.ok_or_else(|| Error::other("the actor is not running"))?;
+        self.head.encode_fields(actor)
     }
 
     unsafe fn tables(&self) -> Vec<RawTable> {

@@ -141,7 +141,7 @@ pub(crate) struct Extra {
     /// The number of its piped futures that are running.
     pub(crate) pipes: u32,
     pub(crate) handoff: Option<Box<Handoff>>,
-    /// Set if the actor keeps its grant when it is idle.
+    /// Set if the actor keeps its grant when it is idle, or may be reset.
     pub(crate) reactivation: Option<Box<Reactivation>>,
     pub(crate) live: Option<Box<LiveState>>,
     /// Set while the actor is overloaded.
@@ -403,6 +403,11 @@ pub(crate) unsafe trait AnyCell: Send + Sync {
     /// # Safety
     /// See [`AnyCell::begin`].
     unsafe fn state(&self) -> Result<Vec<u8>, Error>;
+    /// Serializes only the fields of that state.
+    ///
+    /// # Safety
+    /// See [`AnyCell::begin`].
+    unsafe fn fields(&self) -> Result<Vec<u8>, Error>;
     /// Returns the tables in the state of a durable actor.
     ///
     /// # Safety

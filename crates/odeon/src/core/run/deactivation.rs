@@ -80,6 +80,11 @@ impl RunningCell<'_> {
         self.head.saves.as_ref().is_some_and(|saves| saves.reactivations() > 0)
     }
 
+    /// Returns the arguments with which the actor was started, if it may need them again.
+    pub(super) fn first_args(&self) -> Option<(WireCodec, Arc<[u8]>)> {
+        with_reactivation(self.head, |own| (own.codec, own.args.clone()))
+    }
+
     /// Runs `stopping` and the last save of an idle actor. The actor stops if its grant has no epoch left for another instance.
     pub(super) fn deactivate(&mut self, saves: &ActorSaves) -> NextStep {
         tracing::debug!(actor = %self.head.label(), "deactivating an idle actor");

@@ -197,7 +197,7 @@ impl RunningCell<'_> {
     }
 
     pub(super) fn not_started(&mut self, error: Error) -> NextStep {
-        if self.is_reactivated() {
+        if self.is_reactivated() || self.head.saves.as_ref().is_some_and(|saves| saves.end_reset()) {
             // The start is repeated under a new grant, and that one reports its failure to the senders.
             tracing::debug!(actor = %self.head.label(), %error, "an actor could not be reactivated");
             return self.give_up_grant(ExitCause::Stopped);
@@ -276,15 +276,22 @@ impl RunningCell<'_> {
 
     /// Stops the tasks, timers, watches, subscriptions and anonymous children of this instance. The actor gets no more notifications about them.
     pub(super) fn release_resources(&self, kill: bool) {
+        let interests = match &mut *self.head.extra.lock() {
+            Some(extra) => extra.live.as_mut().map(|live| mem::take(&mut live.interests)),
+            None => return,
+        };
+        drop(interests);
+        self.end_timers_tasks_and_children(kill);
+    }
+
+    pub(super) fn end_timers_tasks_and_children(&self, kill: bool) {
         let system = &self.head.system;
-        let (tasks, children, away, interests) = {
+        let (tasks, children, away) = {
             let Some(extra) = &mut *self.head.extra.lock() else { return };
             extra.timers.clear();
             extra.away.iter().for_each(|child| system.backend().disown(self.head.serial, *child));
-            let interests = extra.live.as_mut().map(|live| mem::take(&mut live.interests));
-            (mem::take(&mut extra.tasks), mem::take(&mut extra.children), mem::take(&mut extra.away), interests)
+            (mem::take(&mut extra.tasks), mem::take(&mut extra.children), mem::take(&mut extra.away))
         };
-        drop(interests);
         tasks.iter().for_each(tokio::task::AbortHandle::abort);
         let living = children.into_iter().filter_map(|serial| system.registry.get(serial));
         for child in living.filter(|child| child.head().identity.is_none()) {

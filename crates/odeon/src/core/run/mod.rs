@@ -6,6 +6,7 @@
 
 mod deactivation;
 mod ending;
+mod reset;
 mod sampling;
 mod saving;
 mod shedding;
@@ -488,10 +489,14 @@ impl RunningCell<'_> {
             },
             (CellPhase::Starting, StepEnd::Started) => {
                 self.body().phase = CellPhase::Live;
-                if let Some(saves) = &self.head.saves
-                    && let Err(error) = self.start_saves(saves)
-                {
-                    return self.not_started(*error);
+                if let Some(saves) = &self.head.saves {
+                    if saves.end_reset() {
+                        self.finish_reset(saves);
+                        return NextStep::Go;
+                    }
+                    if let Err(error) = self.start_saves(saves) {
+                        return self.not_started(*error);
+                    }
                 }
                 if self.head.recorded && !self.is_reactivated() {
                     self.head.system.backend().started(self.task);

@@ -3,17 +3,16 @@
 use super::{NextStep, RunningCell, shedding::SHEDS};
 use crate::{
     core::{
-        cell,
-        envelope::{Envelope, MailboxEntry, MessageOrigin, MessageTable, TellPath},
+        envelope::{Envelope, MailboxEntry, MessageOrigin, MessageTable},
         handoff::HANDS_OFF,
-        saves::{ActorSaves, IDLE_DUE, SAVE_DUE, SavePoint, WAITS_FOR_SAVES},
-        workflow::{Builtin, Workflow},
+        saves::{ActorSaves, IDLE_DUE, SAVE_DUE, WAITS_FOR_SAVES},
+        workflow::Workflow,
     },
     error::Error,
     supervision::{Returned, ReturnedBody},
     table::ActorTables,
 };
-use odeon_protocol::{ExitCause, workflow::WorkflowRequest};
+use odeon_protocol::ExitCause;
 use parking_lot::Mutex;
 use std::sync::atomic::Ordering;
 
@@ -155,7 +154,10 @@ impl RunningCell<'_> {
             return Some(next);
         }
         if saves.must_end() {
-            return Some(self.end_or_restart(saves));
+            return Some(match saves.fatal_error() {
+                Some(error) => self.fault(ExitCause::Failed(error.text())),
+                None => self.reset(saves),
+            });
         }
         if checks & IDLE_DUE != 0 {
             let is_quiet = saves.is_idle(self.head.handled.load(Ordering::Relaxed));
@@ -185,32 +187,14 @@ impl RunningCell<'_> {
         polled.holds_messages
     }
 
-    /// Deletes an actor whose messages were all refused or undone, unless this instance is about to handle another one (SV-10).
+    /// Deletes an actor whose messages were all refused or undone, unless it is about to handle another one (SV-10).
     fn erase_unwanted(&mut self, saves: &ActorSaves) -> Option<NextStep> {
         let has_messages = !self.body().batch.is_empty() || self.head.load().0 > 0;
-        let may_erase = saves.fatal_error().is_none() && (saves.must_end() || !has_messages);
-        if !may_erase || !Workflow::open(self.task, saves).erase_if_empty() {
+        if has_messages || saves.fatal_error().is_some() || !Workflow::open(self.task, saves).erase_if_empty() {
             return None;
         }
         // The agent returns the waiting messages of a name whose instances keep stopping without any progress.
         self.head.handled.fetch_max(1, Ordering::Relaxed);
         Some(self.stop())
-    }
-
-    /// Ends an instance that cannot be saved (SV-9), or replaces one whose unsaved fields may have a part of an undone handler.
-    fn end_or_restart(&mut self, saves: &ActorSaves) -> NextStep {
-        if saves.fatal_error().is_none() {
-            self.stop_workflow(saves);
-            saves.may_change_workflow();
-            // SAFETY: this is the cell's runner (C-1), and nothing is parked.
-            saves.save(self.task, unsafe { self.task.state() }, SavePoint::AfterHandler, None);
-        }
-        if let Some(error) = saves.fatal_error() {
-            return self.fault(ExitCause::Failed(error.text()));
-        }
-        // Like the rest of the mailbox, it goes to the next instance, which therefore starts at once.
-        let wake = TellPath::to_any().envelope(Builtin(WorkflowRequest::Wake), MessageOrigin::NOBODY);
-        drop(cell::push(self.task, MailboxEntry::Message(wake), true));
-        self.give_up_grant(ExitCause::Stopped)
     }
 }

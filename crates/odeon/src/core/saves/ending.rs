@@ -2,6 +2,7 @@
 
 use super::{ActorSaves, SavesState};
 use crate::{core::cell::Head, error::Error};
+use bytes::Bytes;
 use odeon_protocol::ExitCause;
 
 /// How an instance exits.
@@ -15,10 +16,10 @@ pub(crate) struct Exit {
 pub(super) enum Ending {
     /// Its state cannot be saved (SV-9).
     Unsavable(Error),
-    /// A handler was undone, but not its changes to the fields that are not saved.
-    Restart,
-    /// It exits after its last messages have left (SN-5), and after the save in flight if it restarts.
-    Flushing { exit: Exit, awaits_save: bool },
+    /// A handler was undone, but not its changes to the fields that are not saved (SV-11).
+    Reset,
+    /// It exits after its last messages have left (SN-5).
+    Flushing(Exit),
 }
 
 impl SavesState {
@@ -41,16 +42,33 @@ impl ActorSaves {
     pub(crate) fn fatal_error(&self) -> Option<Error> {
         match self.state.lock().ending.as_deref()? {
             Ending::Unsavable(error) => Some(error.clone()),
-            Ending::Restart | Ending::Flushing { .. } => None,
+            Ending::Reset | Ending::Flushing(_) => None,
         }
     }
 
-    /// Replaces the instance before its next message.
-    pub(crate) fn request_restart(&self) {
-        self.lock().ending.get_or_insert_with(|| Box::new(Ending::Restart));
+    /// Replaces the actor's object before its next message.
+    pub(crate) fn request_reset(&self) {
+        self.lock().ending.get_or_insert_with(|| Box::new(Ending::Reset));
     }
 
-    /// Returns whether the instance has to end or restart before its next message.
+    /// Keeps the saved fields for the next object.
+    pub(crate) fn begin_reset(&self, fields: Bytes) {
+        let mut state = self.lock();
+        state.ending.take_if(|ending| matches!(**ending, Ending::Reset));
+        state.reset_fields = Some(Box::new(fields));
+    }
+
+    /// Returns the fields that the starting object takes in place of the stored state, if the actor is being reset.
+    pub(crate) fn reset_fields(&self) -> Option<Bytes> {
+        self.lock().reset_fields.as_deref().cloned()
+    }
+
+    /// Returns whether the actor was being reset.
+    pub(crate) fn end_reset(&self) -> bool {
+        self.lock().reset_fields.take().is_some()
+    }
+
+    /// Returns whether the instance has to end or be reset before its next message.
     #[inline]
     pub(crate) fn must_end(&self) -> bool {
         self.state.lock().ending.is_some()
@@ -60,11 +78,11 @@ impl ActorSaves {
     pub(crate) fn begin_exit(&self, head: &Head, exit: Exit) -> Option<Exit> {
         self.discard_open_sends(head, || stopped(head));
         let mut state = self.lock();
-        let awaits_save = matches!(state.ending.take().as_deref(), Some(Ending::Restart));
-        if exit.cause == ExitCause::Killed || !awaits_save && !state.awaits_sends() {
+        state.ending = None;
+        if exit.cause == ExitCause::Killed || !state.awaits_sends() {
             return Some(exit);
         }
-        state.ending = Some(Box::new(Ending::Flushing { exit, awaits_save }));
+        state.ending = Some(Box::new(Ending::Flushing(exit)));
         drop(state);
         self.stop_saving(head);
         None
@@ -73,14 +91,13 @@ impl ActorSaves {
     /// Returns the exit once it no longer has to wait. Otherwise the runner is woken when that may have changed.
     pub(crate) fn take_exit(&self) -> Option<Exit> {
         let mut state = self.lock();
-        let awaits_save = matches!(state.ending.as_deref(), Some(Ending::Flushing { awaits_save: true, .. }));
-        state.is_held = state.awaits_sends() || awaits_save && state.machine.is_saving();
+        state.is_held = state.awaits_sends();
         if state.is_held {
             return None;
         }
         match *state.ending.take()? {
-            Ending::Flushing { exit, .. } => Some(exit),
-            Ending::Unsavable(_) | Ending::Restart => None,
+            Ending::Flushing(exit) => Some(exit),
+            Ending::Unsavable(_) | Ending::Reset => None,
         }
     }
 

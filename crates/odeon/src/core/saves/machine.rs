@@ -27,7 +27,7 @@ const CONGESTION_DELAY: Duration = Duration::from_millis(50);
 pub(super) struct Version(pub(super) u64);
 
 impl Version {
-    const ALL: Self = Self(u64::MAX);
+    pub(super) const ALL: Self = Self(u64::MAX);
 }
 
 /// A save that was sent to the store.
@@ -249,10 +249,6 @@ impl SaveMachine {
 
     pub(super) const fn is_clean(&self) -> bool {
         matches!(self.phase, Phase::Clean)
-    }
-
-    pub(super) const fn is_saving(&self) -> bool {
-        self.in_flight().is_some()
     }
 
     /// Returns why the latest state that was serialized cannot be saved.

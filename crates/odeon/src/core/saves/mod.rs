@@ -20,6 +20,7 @@
 //! - **SV-9.** Without `within`, a state that cannot be saved ends its instance, and the next one starts from the last save. The messages
 //!   since that save fail. With `within`, they have been acknowledged, so the actor keeps its state and refuses every change that does not repair it.
 //! - **SV-10.** An actor that a message has started by its key is deleted again if all its messages are refused or undone. See `existence`.
+//! - **SV-11.** An undo that discards a change resets an actor that has unsaved fields, unless its type says `transactional`. See `run::reset`.
 
 mod alarm;
 mod capture;
@@ -58,6 +59,7 @@ use crate::{
     system::SystemInner,
     table::ActorTables,
 };
+use bytes::Bytes;
 use capture::{Capture, CaptureBudget};
 use encoding::Encodings;
 use ending::Ending;
@@ -139,6 +141,8 @@ struct SavesState {
     last_spawn: Version,
     sends: Option<Box<Sends>>,
     ending: Option<Box<Ending>>,
+    /// Set while the actor is being reset (SV-11).
+    reset_fields: Option<Box<Bytes>>,
     /// The actor has stopped taking messages and must be woken when it may continue.
     is_held: bool,
     capture: Option<Box<Capture>>,
@@ -204,6 +208,7 @@ impl ActorSaves {
             last_spawn: Version::default(),
             sends: None,
             ending: None,
+            reset_fields: None,
             is_held: false,
             capture: None,
             budget: CaptureBudget::default(),

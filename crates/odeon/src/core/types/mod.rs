@@ -9,6 +9,7 @@ use super::{
     current,
     envelope::{self, AskPath, Envelope, MessageOrigin, MessageTable, TellPath},
     reply::{self, AskFacts, BoxedReply, RemoteSlot, ReplyHandle},
+    run::Reactivation,
     serde_check::needs_self_description,
     wire,
     workflow::Builtin,
@@ -151,8 +152,12 @@ impl ActorType {
         system: &Arc<SystemInner>,
         codec: WireCodec,
         args: &[u8],
-        birth: Birth,
+        mut birth: Birth,
     ) -> Result<Arc<dyn AnyCell>> {
+        if self.durable().is_some_and(|policy| policy.may_be_reset()) {
+            let kept = &mut birth.extra.get_or_insert_default().reactivation;
+            kept.get_or_insert_with(|| Box::new(Reactivation::new(codec, args, 0)));
+        }
         (self.make)(system, self, codec, args, birth)
     }
 

@@ -61,7 +61,7 @@ impl Workflow<'_> {
     }
 
     /// Makes the stop that follows delete the state, unless the actor has a receipt or an idempotency key. Returns whether it has.
-    pub(crate) fn erase_if_empty(&mut self) -> bool {
+    pub(crate) fn erase_if_empty(&self) -> bool {
         let is_empty = !self.state.record.has_unfinished_work() && self.state.record.replies.is_empty();
         if is_empty {
             self.saves.workflow.set(ERASING, true);

@@ -235,6 +235,10 @@ impl WorkflowSlot {
         self.is_managed() || self.is_present() && !self.lock().staged.is_empty()
     }
 
+    pub(crate) fn note_starting(&self) {
+        self.set(STARTED, false);
+    }
+
     pub(crate) fn note_started(&self) {
         self.set(STARTED, true);
     }

@@ -17,7 +17,6 @@ use crate::{
 use bytes::Bytes;
 use odeon_protocol::{
     Reason,
-    control::OnStop,
     limits::{OUTBOX_BYTES_MAX, OVERFLOW_CHANGES_BYTES_MAX, WORKFLOW_BYTES_MAX},
 };
 use std::{any::Any, marker::PhantomData, mem};
@@ -98,7 +97,7 @@ pub(crate) fn open(head: &Head, actor: &dyn Any, reads: bool, can_fail: bool) ->
     // A managed message would be repeated after a restart, so its failure has to be recorded instead.
     let is_needed = match saves.policy.on_error() {
         OnError::Undo => true,
-        OnError::UndoAndRestart => can_fail || saves.workflow.is_managed(),
+        OnError::UndoAndReset => can_fail || saves.workflow.is_managed(),
         OnError::Keep if saves.policy.always => saves.workflow.is_managed(),
         OnError::Keep => !reads && !saves.workflow.is_managed() && saves.is_too_large(),
     };
@@ -156,13 +155,13 @@ pub(crate) fn close(
         fate => fate.into_iter().for_each(Fate::keep),
     }
     let had_sends = saves.discard_open_sends(head, || Error::Handler(text));
-    if (had_fields || had_staged || had_sends) && saves.policy.on_error() == OnError::UndoAndRestart {
-        let restarts = may_have_written && saves.policy.has_unsaved_fields && !frees_name(head);
-        if restarts {
-            saves.request_restart();
+    if (had_fields || had_staged || had_sends) && saves.policy.on_error() == OnError::UndoAndReset {
+        let is_reset = may_have_written && saves.policy.has_unsaved_fields;
+        if is_reset {
+            saves.request_reset();
         }
         if refusal.is_none() {
-            log_first_undo(head, message, restarts);
+            log_first_undo(head, message, is_reset);
         }
     }
     refusal
@@ -191,29 +190,24 @@ pub(crate) fn set_save_point(head: &Head, saves: &ActorSaves, actor: &dyn Any) -
     Ok(())
 }
 
-/// Returns whether the actor was created with `OnStop::Free`, so that a restart would lose its name and its arguments.
-fn frees_name(head: &Head) -> bool {
-    head.with_extra(|extra| extra.policy.as_ref().is_some_and(|policy| policy.on_stop == OnStop::Free))
-}
-
 fn undone(error: &Error) -> Error {
     Error::from_wire(error.reason(), format!("{}. The message was undone", error.text()), true)
 }
 
-fn log_first_undo(head: &Head, message: &'static str, restarts: bool) {
+fn log_first_undo(head: &Head, message: &'static str, is_reset: bool) {
     if !head.kind.state().is_some_and(|durable| durable.note_undo(message)) {
         return;
     }
-    let restart = match restarts {
+    let reset = match is_reset {
         true => {
-            " The actor restarts, because it has fields that are not saved. Declare it `transactional` to keep them as they are."
+            " The actor is reset, because it has fields that are not saved. Declare it `transactional` to keep those, and its timers and tasks."
         }
         false => "",
     };
     tracing::warn!(
         actor = %head.label(),
         "the handler of {message} has failed, so its changes and the messages that it has sent were undone. To keep them, declare the \
-         actor with `transactional = false`.{restart} This is logged once"
+         actor with `transactional = false`.{reset} This is logged once"
     );
 }
 

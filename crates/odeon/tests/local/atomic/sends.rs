@@ -180,3 +180,15 @@ async fn two_actors_that_fill_each_others_mailboxes_both_continue() {
         until_it_has(actor, &[count]).await;
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_system_that_stops_first_sends_the_tells_that_wait_for_room() {
+    let folder = tempfile::tempdir().unwrap();
+    let system = System::local().keep_states_in(folder.path()).unwrap();
+    system.named::<Source>("b").ask(Numbers).await.unwrap();
+    system.named::<Source>("a").ask(Burst("b".into(), 300)).await.unwrap();
+    system.stop().await;
+    let system = System::local().keep_states_in(folder.path()).unwrap();
+    assert_eq!(system.named::<Source>("b").ask(Numbers).await.unwrap(), [300]);
+    system.stop().await;
+}

@@ -1,6 +1,6 @@
-//! What an undo restores, what it restarts, and what `ctx.save` keeps.
+//! What an undo restores, what it resets, and what `ctx.save` keeps.
 
-use odeon::{Reason, prelude::*, testing::TestSystem};
+use odeon::{Reason, Task, prelude::*, testing::TestSystem};
 use serde::{Deserialize, Serialize, Serializer};
 use std::sync::atomic::{AtomicUsize, Ordering};
 
@@ -128,7 +128,7 @@ where
 
 #[tokio::test]
 async fn a_handler_that_fails_is_undone_as_its_type_declares() {
-    assert_eq!(after_half_transfer::<Plain>().await, (100, 0), "it has restarted");
+    assert_eq!(after_half_transfer::<Plain>().await, (100, 0), "it was reset");
     assert_eq!(after_half_transfer::<Explicit>().await, (100, 2));
     assert_eq!(after_half_transfer::<Keeping>().await, (60, 2));
     assert_eq!(after_half_transfer::<Lazy>().await, (60, 2));
@@ -147,7 +147,7 @@ async fn an_acknowledged_change_survives_a_kill() {
 }
 
 #[tokio::test]
-async fn only_an_undo_that_discards_a_change_starts_the_next_instance() {
+async fn only_an_undo_that_discards_a_change_resets_the_actor() {
     let system = TestSystem::new();
     let mut starts = system.topic::<Deposit>("starts").subscribe().await.unwrap();
     let bank = system.named::<Plain>("a");
@@ -248,4 +248,87 @@ async fn a_change_is_encoded_once_for_its_check_its_save_and_the_next_undo() {
         meter.ask(Deposit).idempotency_key(key).await.unwrap();
     }
     assert_eq!(ENCODINGS.load(Ordering::SeqCst) - before, 10);
+}
+
+#[message]
+struct Work;
+#[message]
+struct Worked;
+#[message]
+struct Event {
+    fails: bool,
+}
+#[message(reply = (u64, u64))]
+struct Totals;
+
+static ATTEMPTS: AtomicUsize = AtomicUsize::new(0);
+
+#[data]
+#[derive(Default)]
+struct Listener {
+    events: u64,
+    outcomes: u64,
+    #[data(skip)]
+    cache: u64,
+}
+
+#[actor("undo.listener", durable)]
+impl Listener {
+    async fn started(&mut self, ctx: &mut Context<Self>) -> odeon::Result {
+        ctx.subscribe(&ctx.topic::<Event>("events")).await
+    }
+
+    fn event(&mut self, event: Event) -> Result<(), &'static str> {
+        self.events += 1;
+        self.cache += 1;
+        if event.fails { Err("planned") } else { Ok(()) }
+    }
+
+    fn work(&mut self, work: Work, ctx: &mut Context<Self>) {
+        ctx.run_task("work", work);
+    }
+
+    #[task(attempts = 1)]
+    async fn attempt(_: Work, task: Task) -> odeon::Result<Worked> {
+        ATTEMPTS.fetch_add(1, Ordering::SeqCst);
+        task.sleep(Duration::from_secs(5)).await;
+        Ok(Worked)
+    }
+
+    fn worked(&mut self, _: Worked) {
+        self.outcomes += 1;
+    }
+
+    fn totals(&self, _: Totals) -> (u64, u64) {
+        (self.events, self.outcomes)
+    }
+}
+
+#[tokio::test]
+async fn a_reset_loses_no_publication_and_repeats_no_task() {
+    let system = TestSystem::new();
+    let listener = system.named::<Listener>("a");
+    listener.ask(Work).await.unwrap();
+    for number in 0..100 {
+        system.topic("events").publish(Event { fails: number % 10 == 0 }).unwrap();
+        tokio::task::yield_now().await;
+    }
+    system.advance(Duration::from_secs(10)).await;
+    assert_eq!(listener.ask(Totals).await.unwrap(), (90, 1));
+    assert_eq!(ATTEMPTS.load(Ordering::SeqCst), 1);
+}
+
+#[tokio::test]
+async fn a_reset_does_not_keep_a_stopping_system_from_handling_the_queued_messages() {
+    let folder = tempfile::tempdir().unwrap();
+    let system = System::local().keep_states_in(folder.path()).unwrap();
+    let listener = system.named::<Listener>("a");
+    listener.ask(Totals).await.unwrap();
+    for number in 0..100 {
+        listener.try_tell(Event { fails: number % 10 == 0 }).unwrap();
+    }
+    system.stop().await;
+    let system = System::local().keep_states_in(folder.path()).unwrap();
+    assert_eq!(system.named::<Listener>("a").ask(Totals).await.unwrap(), (90, 0));
+    system.stop().await;
 }

@@ -17,7 +17,10 @@ mod sender;
 
 pub(crate) use sender::{AskTurn, SenderRole, end, publish, push, release_for_wait, stop_self};
 
-use super::{ActorSaves, Locked, SAVE_DUE, SavesState, machine::Verdict};
+use super::{
+    ActorSaves, Locked, SAVE_DUE, SavesState,
+    machine::{Verdict, Version},
+};
 use crate::{
     context::untyped,
     core::{
@@ -125,6 +128,13 @@ impl ActorSaves {
         self.lock().has_sends()
     }
 
+    /// Returns a function that tells whether the items which are now waiting for a commit or for room have left.
+    pub(crate) fn watch_sends(self: &Arc<Self>) -> Option<impl Fn() -> bool + use<>> {
+        let ticket = self.lock().sends.as_mut().filter(|sends| !sends.queue.is_empty())?.queue.hasten(Version::ALL);
+        let saves = self.clone();
+        Some(move || saves.lock().sends.as_ref().is_none_or(|sends| sends.queue.has_sent(ticket)))
+    }
+
     /// Unlocks, and sends the items that no longer wait for a commit. Any thread may call this.
     pub(super) fn send_committed(&self, state: Locked<'_>, head: &Head) {
         match &state.sends {
@@ -212,6 +222,10 @@ impl ActorSaves {
         sends.waiting_task.take().inspect(AbortHandle::abort);
         let entries = sends.queue.take_all();
         self.wake_waiters(state, head);
+        if let count @ 1.. = entries.iter().filter(|entry| entry.needs.is_some_and(|needs| needs <= committed)).count()
+        {
+            tracing::error!(actor = %head.label(), count, "an actor has ended before its receivers had room for its messages");
+        }
         for Entry { needs, item, .. } in entries {
             let is_committed = needs.is_some_and(|needs| needs <= committed);
             guarded(head, || if is_committed { item.abandon(head) } else { item.discard(error) });
