@@ -88,7 +88,7 @@ pub(crate) fn stage_stuck_work(overview: OverviewCheck) {
     fan(h1, "leaver", &json!({ "count": 1, "route": ["probe.unknown/1"], "leaves": true }));
     h1.ask("probe.alarm/a", "SetAlarm", &json!({ "at": unix_millis(), "panics": true }).to_string());
     h1.ask("probe.saver/large", "Pad", r#"{"bytes": 800000}"#);
-    h1.odeon(&["ask", "probe.saver/unsaved", "Pad", r#"{"bytes": 2000000}"#]);
+    h1.odeon(&["ask", "probe.lazy_saver/unsaved", "Pad", r#"{"bytes": 2000000}"#]);
     h1.json(&["tell", "probe.single/stuck", "Toil", r#"{"millis": 600000}"#]);
     cluster.until_reported(&[
         ("stuck_delivery", "poisoner", "the load is poisoned"),
@@ -97,7 +97,7 @@ pub(crate) fn stage_stuck_work(overview: OverviewCheck) {
         ("stuck_reminder", "probe.alarm/a", "this alarm always panics"),
         ("stuck_reminder", "blocked", "the hub is blocked"),
         ("large_state", "probe.saver/large", "781 KiB"),
-        ("unsaved_states", "probe.saver", "the limit is 1048576"),
+        ("unsaved_states", "probe.lazy_saver", "the limit is 1048576"),
         ("stuck_handler", "probe.single/stuck", "probe.Toil"),
     ]);
     for command in [&["reminders"][..], &["inspect", &hub("blocked")], &["logs", "--actor", &hub("blocked")]] {
@@ -127,9 +127,9 @@ pub(crate) fn stage_stuck_work(overview: OverviewCheck) {
     h1.json(&["delete", "--dismiss", &leaver]);
     h1.json(&["reminders", "cancel", "probe.alarm/a", "ring"]);
     h1.json(&["stop", "--kill", "probe.single/stuck"]);
-    ["large", "unsaved"]
-        .into_iter()
-        .for_each(|key| drop(h1.ask(&format!("probe.saver/{key}"), "Pad", r#"{"bytes": 1}"#)));
+    for saver in ["probe.saver/large", "probe.lazy_saver/unsaved"] {
+        h1.ask(saver, "Pad", r#"{"bytes": 1}"#);
+    }
     fs::remove_file(flaw).expect("the file exists");
     until_tally(h1, "blocked", "toiled", 1);
     until_tally(h1, "victim", "arrived", 1);

@@ -6,7 +6,7 @@ use std::{path::Path, time::UNIX_EPOCH};
 
 /// Returns the worker.
 pub fn worker() -> odeon::Worker {
-    odeon::worker![Hub, Numbered, Single, Pool, Crew, Saver, Payer, Alarm]
+    odeon::worker![Hub, Numbered, Single, Pool, Crew, Saver, LazySaver, Payer, Alarm]
 }
 
 /// Makes a hub deliver copies of a load.
@@ -217,5 +217,19 @@ impl Saver {
 
     fn tally(&self, _: Tally) -> Tallies {
         self.tallies.clone()
+    }
+}
+
+/// Its changes are acknowledged before they are saved, so it keeps a state that is too large.
+#[data]
+#[derive(Default)]
+struct LazySaver {
+    padding: String,
+}
+
+#[actor("probe.lazy_saver", durable, within = "1s")]
+impl LazySaver {
+    fn pad(&mut self, Pad { bytes }: Pad) {
+        self.padding = "x".repeat(bytes);
     }
 }

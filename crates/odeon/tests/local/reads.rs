@@ -1,4 +1,5 @@
 //! A handler with `&self` that changes a saved field fails, and its change is undone.
+#![allow(clippy::unwrap_used, reason = "a test's helpers may fail it")]
 
 use odeon::{prelude::*, testing::TestSystem};
 use std::sync::Mutex;
