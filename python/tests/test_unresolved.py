@@ -55,6 +55,8 @@ def test_an_operator_retries_or_discards_the_deliveries_that_no_hook_has_taken(c
     cluster.odeon("deliveries", "retry", sender, "--all")
     until(lambda: not problems(cluster, sender) and not cluster.odeon("deliveries"))
     assert ask(cluster, receiver, "Balance") == 3
+    for command in ("retry", "discard"):
+        assert "has no rejected deliveries" in cluster.run("deliveries", command, sender, "--all").stderr
 
 
 @pytest.mark.parametrize("options", [[], ["--dismiss"]])

@@ -122,7 +122,7 @@ impl<T> Placer<T> {
         }
         let text = format!(
             "no worker on any host runs the type {type_name}. Check the name with `odeon types`, or deploy a worker \
-             that lists it in `worker![..]`"
+             that lists it in `worker![..]` or `odeon.run(..)`"
         );
         Refusal::new(Reason::NoSuchType, text)
     }

@@ -47,6 +47,9 @@ impl Workflow<'_> {
             Intervention::RetryDelivery(id) if state.record.rejected.contains_key(id) => {
                 self.retry_rejected(Some(*id)).map_err(refused)
             }
+            Intervention::RetryRejected | Intervention::DiscardRejected(None) if state.record.rejected.is_empty() => {
+                Err(Error::NoSuchActor(format!("{name} has no rejected deliveries. See `odeon deliveries`")))
+            }
             Intervention::RetryRejected => self.retry_rejected(None).map_err(refused),
             Intervention::DiscardRejected(id) => self.discard_rejected(*id).map_err(refused),
             Intervention::DismissDeletion => {
