@@ -1,8 +1,9 @@
 //! The declaration of an actor type's durable state, and the code that serializes and loads that state.
 
 use super::{
-    LoadError, SavedField,
-    layout::{StateLayout, fields_of},
+    LoadError, SavedField, StatePolicy,
+    access::{KeptPart, StateAccess, actor_mut, unreadable},
+    layout::fields_of,
     read_fields,
 };
 use crate::{
@@ -22,7 +23,7 @@ use parking_lot::Mutex;
 use serde::de::DeserializeSeed;
 use std::{
     any::Any,
-    collections::{BTreeMap, BTreeSet},
+    collections::BTreeSet,
     fmt,
     marker::PhantomData,
     sync::atomic::{AtomicBool, Ordering},
@@ -107,7 +108,7 @@ impl Loading<'_> {
     }
 
     /// Deserializes the state. `missing` holds the values for fields that were not saved.
-    fn read<S: Schema>(&self, missing: &[Vec<u8>]) -> Result<S, LoadError> {
+    pub(super) fn read<S: Schema>(&self, missing: &[Vec<u8>]) -> Result<S, LoadError> {
         self.read_seed(PhantomData, missing)
     }
 
@@ -126,49 +127,6 @@ impl Loading<'_> {
         let (conversion, sources) =
             self.schema.conversion(self.parsed, self.route, missing).map_err(LoadError::Schema)?;
         Ok((conversion, sources.iter().map(|source| &self.saved[*source].value[..]).collect::<Vec<_>>().concat()))
-    }
-}
-
-/// When a state is saved, and whether replies wait for the save.
-#[derive(Clone, Copy, Debug)]
-pub(crate) struct StatePolicy {
-    /// Whether replies and messages wait until the changes that preceded them are committed.
-    pub(crate) always: bool,
-    /// The delay after which a change is saved otherwise.
-    pub(crate) within: Duration,
-    /// The option `transactional`, if the type has it.
-    pub(crate) transactional: Option<bool>,
-    /// The time without a message after which the actor is deactivated.
-    pub(crate) idle: Option<Duration>,
-    /// The time without a message after which the actor is deleted.
-    pub(crate) expire: Option<Duration>,
-    /// Whether the actor has fields besides its state, which a move would reset.
-    pub(crate) has_unsaved_fields: bool,
-    pub(crate) has_tables: bool,
-    /// Whether a saved field has an opaque type, which a handler may be able to change through `&self`.
-    pub(crate) has_opaque_fields: bool,
-}
-
-/// What becomes of the changes of a handler that fails.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum OnError {
-    Keep,
-    Undo,
-    /// They are undone, and an actor that has unsaved fields is reset, because the handler may have changed those too.
-    UndoAndReset,
-}
-
-impl StatePolicy {
-    pub(crate) const fn may_be_reset(&self) -> bool {
-        self.has_unsaved_fields && matches!(self.on_error(), OnError::UndoAndReset)
-    }
-
-    pub(crate) const fn on_error(&self) -> OnError {
-        match self.transactional {
-            Some(true) => OnError::Undo,
-            None if self.always => OnError::UndoAndReset,
-            Some(false) | None => OnError::Keep,
-        }
     }
 }
 
@@ -447,92 +405,6 @@ impl ErasedDurable {
     }
 }
 
-/// Serializes and loads the persisted part of an actor.
-pub(crate) trait StateAccess: Send + Sync {
-    fn write(&self, actor: &dyn Any, carried: &[SavedField]) -> Result<Vec<u8>>;
-    fn read(&self, actor: &mut dyn Any, loading: &Loading<'_>) -> Result<(), LoadError>;
-    fn tables(&self, actor: &dyn Any) -> Vec<RawTable>;
-    fn layout(&self) -> &StateLayout;
-    fn shape(&self) -> ShapeWriter;
-    /// See [`ValueDetails::defaults`]. Those of a Rust type are unknown, because `start` computes them.
-    fn shown_defaults(&self) -> BTreeMap<String, String> {
-        BTreeMap::new()
-    }
-    fn type_name(&self) -> &'static str;
-}
-
-/// The persisted part, of type `S`, of an actor of type `A`.
-struct KeptPart<A, S> {
-    get: fn(&A) -> &S,
-    get_mut: fn(&mut A) -> &mut S,
-    layout: StateLayout,
-}
-
-impl<A, S: Keepable> KeptPart<A, S> {
-    fn new(get: fn(&A) -> &S, get_mut: fn(&mut A) -> &mut S) -> Self {
-        const {
-            assert!(
-                !S::OWES,
-                "the state of a durable actor must not contain a `ReplyTo`, because a pending reply cannot be \
-                 persisted"
-            );
-        }
-        Self { get, get_mut, layout: StateLayout::of::<S>() }
-    }
-}
-
-impl<A: 'static, S: Keepable + 'static> StateAccess for KeptPart<A, S> {
-    fn write(&self, actor: &dyn Any, carried: &[SavedField]) -> Result<Vec<u8>> {
-        let values = self
-            .layout
-            .split_loadable((self.get)(actor_ref(actor)))
-            .map_err(|error| unreadable(self.type_name(), "be serialized", &error))?;
-        Ok(self.layout.write(&values, carried))
-    }
-
-    fn read(&self, actor: &mut dyn Any, loading: &Loading<'_>) -> Result<(), LoadError> {
-        let state = (self.get_mut)(actor_mut(actor));
-        let mut loaded: S = loading.read(&self.layout.split(state)?)?;
-        loaded.swap_skipped(state);
-        *state = loaded;
-        Ok(())
-    }
-
-    fn tables(&self, actor: &dyn Any) -> Vec<RawTable> {
-        let mut found = Vec::new();
-        (self.get)(actor_ref(actor)).list_tables(&mut found);
-        found
-    }
-
-    fn layout(&self) -> &StateLayout {
-        &self.layout
-    }
-
-    fn shape(&self) -> ShapeWriter {
-        ShapeWriter::written::<S>()
-    }
-
-    fn type_name(&self) -> &'static str {
-        std::any::type_name::<S>()
-    }
-}
-
-const WRONG_ACTOR: &str = "a state is only saved and loaded for the actor type that declared it";
-
-/// Recovers the type of an actor that was passed to [`ErasedDurable`].
-pub(crate) fn actor_ref<A: 'static>(actor: &dyn Any) -> &A {
-    actor.downcast_ref().expect(WRONG_ACTOR)
-}
-
-/// See [`actor_ref`].
-fn actor_mut<A: 'static>(actor: &mut dyn Any) -> &mut A {
-    actor.downcast_mut().expect(WRONG_ACTOR)
-}
-
-pub(crate) fn unreadable(type_name: &str, what: &str, why: &dyn fmt::Display) -> Error {
-    Error::new(Reason::Decode, format!("the state {type_name} cannot {what}: {why}"))
-}
-
 #[cfg(test)]
 impl<A: 'static> Durable<A> {
     pub(crate) fn write(&self, actor: &A, carried: &[SavedField]) -> Result<Vec<u8>> {
@@ -547,6 +419,7 @@ impl<A: 'static> Durable<A> {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::collections::BTreeMap;
 
     #[crate::data]
     #[derive(Clone, Debug, Default, PartialEq)]

@@ -1,16 +1,20 @@
 //! Durable state: how an actor type declares it and how it is serialized.
 
+mod access;
 mod durable;
 mod layout;
+mod policy;
 mod read_back;
 mod split;
 #[cfg(test)]
 mod versions;
 
+pub(crate) use access::{StateAccess, actor_ref, unreadable};
 pub use durable::{Durable, Keepable};
-pub(crate) use durable::{ErasedDurable, Loading, OnError, StateAccess, StatePolicy, actor_ref, unreadable};
+pub(crate) use durable::{ErasedDurable, Loading};
 pub(crate) use layout::StateLayout;
 pub(crate) use odeon_protocol::shape::SavedField;
+pub(crate) use policy::{OnError, StatePolicy};
 
 use crate::error::{Error, Result};
 use odeon_protocol::{

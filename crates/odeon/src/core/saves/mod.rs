@@ -1,7 +1,7 @@
 //! Saves the state of a durable actor, and holds its replies until the commit.
 //!
-//! `machine` and `owed` make the decisions. [`ActorSaves`] keeps them under one lock and carries the decisions out. `sends` holds the
-//! actor's own messages in the same way.
+//! `machine` and `owed` make the decisions. [`ActorSaves`] keeps them under one lock and carries the decisions out. `replies` holds the
+//! replies, and `sends` the actor's own messages.
 //!
 //! - **SV-1.** A state is serialized between two messages, or by a handler that calls `ctx.save`. Every change leads to a save.
 //! - **SV-2.** The saves under one grant are numbered in the order of their serialization, and each includes the changes of the
@@ -32,6 +32,7 @@ mod held;
 mod machine;
 mod owed;
 pub(crate) mod read_check;
+mod replies;
 pub(crate) mod sends;
 mod sharing;
 mod store;
@@ -47,9 +48,8 @@ pub(crate) use store::{SaveReceipt, SaveWaiter, check_size};
 
 use super::{
     cell::{self, AnyCell, Head},
-    clock, current,
+    clock,
     envelope::Envelope,
-    scratch::panic_text,
     unsaved::StopNotice,
     workflow::WorkflowSlot,
 };
@@ -64,20 +64,15 @@ use capture::{Capture, CaptureBudget};
 use encoding::Encodings;
 use ending::Ending;
 use existence::Existence;
-use machine::{Save, SaveMachine, Step, Verdict, Version};
+use machine::{Save, SaveMachine, Step, Version};
 use odeon_cluster::table::Flusher;
-use odeon_protocol::{
-    Reason,
-    limits::STATES_SAVING_BYTES,
-    planted::{self, Fault},
-};
+use odeon_protocol::{Reason, limits::STATES_SAVING_BYTES};
 use owed::OwedQueue;
 use parking_lot::{Mutex, MutexGuard};
 use sends::Sends;
 use sharing::SaveSharing;
 use std::{
     mem,
-    panic::{AssertUnwindSafe, catch_unwind},
     sync::{
         Arc, Weak,
         atomic::{AtomicBool, AtomicU8, AtomicU64, Ordering},
@@ -197,7 +192,6 @@ impl SavesState {
     }
 }
 
-/// Methods that save the state.
 impl ActorSaves {
     pub(crate) fn new(policy: StatePolicy, system: &Arc<SystemInner>, is_started_by_key: bool) -> Self {
         let state = SavesState {
@@ -550,6 +544,12 @@ impl ActorSaves {
         state.machine.last_committed().filter(|_| !state.has_sends())
     }
 
+    /// See [`ActorTables::check_room`].
+    #[inline]
+    pub(crate) fn check_table_room(&self) -> Result {
+        self.tables.as_ref().map_or(Ok(()), |tables| tables.lock().check_room())
+    }
+
     pub(crate) fn reactivations(&self) -> u8 {
         self.reactivations.load(Ordering::Relaxed)
     }
@@ -564,81 +564,6 @@ impl ActorSaves {
         if let Some(idle) = self.policy.idle {
             wake_after(cell, idle / 2, IDLE_DUE);
         }
-    }
-}
-
-/// Methods that hold replies until the commit.
-impl ActorSaves {
-    /// Returns whether the actor is about to be stopped (SV-8).
-    #[inline]
-    pub(crate) fn expects_stop(&self, system: &SystemInner) -> bool {
-        self.stop_notice.is_given() || system.unsaved.stop_notice.is_given()
-    }
-
-    /// Returns whether the actor must take no messages for now. If so, it is woken when it may continue.
-    pub(crate) fn holds_messages(&self, head: &Head) -> bool {
-        (self.policy.always || self.workflow.is_present() || self.expects_stop(&head.system)) && {
-            let mut state = self.lock();
-            state.is_held = state.must_hold() && (self.policy.always || state.owed.len() > 0);
-            state.is_held
-        }
-    }
-
-    /// See [`ActorTables::check_room`].
-    #[inline]
-    pub(crate) fn check_table_room(&self) -> Result {
-        self.tables.as_ref().map_or(Ok(()), |tables| tables.lock().check_room())
-    }
-
-    /// Calls `answer` once all changes so far are committed, or with an error once they cannot be.
-    pub(crate) fn owe(&self, answer: LateAnswer) {
-        let state = self.lock();
-        let needs = state.machine.version();
-        Self::owe_version(state, needs, answer);
-    }
-
-    fn owe_version(mut state: Locked<'_>, needs: Version, answer: LateAnswer) {
-        let error = match state.machine.verdict(needs) {
-            Verdict::Wait if !planted::is(Fault::AnswerBeforeSave) => return state.owed.push(needs, answer),
-            Verdict::Wait | Verdict::Send => None,
-            Verdict::Fail(error) => Some(error),
-        };
-        drop(state);
-        answer(error);
-    }
-
-    /// Completes a barrier, by dropping it, once the replies before it have left (SV-4).
-    #[cold]
-    pub(crate) fn end_fence(&self, fence: Envelope) {
-        if !planted::is(Fault::FenceBeforeSave) {
-            let complete = self.lock().owed.push_fence(fence);
-            drop(complete);
-        }
-    }
-
-    /// Unlocks, and sends the messages and then the replies that no longer wait (SN-1). `head` is `None` if the actor has been dropped.
-    fn release(&self, mut state: Locked<'_>, head: Option<&Head>) {
-        let SavesState { machine, owed, capture, .. } = &mut *state;
-        capture.take_if(|capture| !machine.needs_save(capture.version));
-        let batch = owed.take_batch(machine);
-        match head {
-            Some(head) => self.send_committed(state, head),
-            None => drop(state),
-        }
-        if batch.is_empty() {
-            return;
-        }
-        // Actor references in a reply are bound to the current system when they are deserialized.
-        let system = self.system.upgrade();
-        let _here = system.as_ref().map(current::enter_system);
-        for (answer, error) in batch {
-            // Serializing a reply runs user code, and this thread may serve the whole process.
-            if let Err(panic) = catch_unwind(AssertUnwindSafe(|| answer(error))) {
-                tracing::error!(panic = panic_text(&*panic), "sending a reply panicked");
-            }
-        }
-        let fences = self.lock().owed.batch_sent();
-        drop(fences);
     }
 }
 
