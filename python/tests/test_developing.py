@@ -89,8 +89,15 @@ def test_a_python_project_follows_its_changes_and_keeps_its_states(project):
         edit(actors, "* (", "* 10")
         log.up_to("too many hosts are down")
         cluster.odeon("dev", "--restart", "h3")
-        assert "is running" in log.up_to()
+        assert "is running" in (shown := log.up_to()) and "the deployment failed" not in shown
         assert add() == 12
+        cluster.odeon("dev", "--restart", "h1")
+        edit(actors, "* 10", "* 100")
+        # The rollout fails, because it includes the killed host.
+        log.up_to("for h1, h2, h3")
+        cluster.odeon("dev", "--kill", "h3")
+        assert "the deployment failed" not in log.up_to()
+        assert add() == 112
 
 
 def test_clusters_that_start_together_do_not_compete_for_their_ports():

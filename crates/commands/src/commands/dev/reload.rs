@@ -56,6 +56,8 @@ struct Watched {
     attempted: Snapshot,
     attempts: u64,
     has_reported_waiting: bool,
+    /// The hosts that have been seen running since the end of the last attempt.
+    known_hosts: BTreeSet<String>,
 }
 
 impl Watched {
@@ -66,7 +68,15 @@ impl Watched {
             let folder = program.root().display();
             output::note(format!("{folder} has over {ENTRIES_MAX} files, so some changes will not be noticed"));
         }
-        Self { program, roots, polled, attempted: Snapshot::default(), attempts: 0, has_reported_waiting: false }
+        Self {
+            program,
+            roots,
+            polled,
+            attempted: Snapshot::default(),
+            attempts: 0,
+            has_reported_waiting: false,
+            known_hosts: BTreeSet::new(),
+        }
     }
 
     async fn poll(&mut self, hosts: u8) {
@@ -84,15 +94,28 @@ impl Watched {
             output::note(format!("{name}: {} has changed", changed.display()));
         }
         (self.attempted, self.attempts, self.has_reported_waiting) = (sources, self.attempts + 1, false);
-        match self.deploy(host).await {
-            Ok(()) => show_listeners(&agents).await,
-            Err(ReloadError::Deploy) if agent.call(request::Health).await.is_err() => {
+        self.known_hosts.extend(agents.iter().map(|(host, _)| host.clone()));
+        let result = self.deploy(host).await;
+        let mut stopped = self.take_stopped_host(hosts).await;
+        if agent.call(request::Health).await.is_err() {
+            stopped = Some(host.clone());
+        }
+        match (result, stopped) {
+            (Ok(()), _) => show_listeners(&agents).await,
+            (Err(ReloadError::Deploy), Some(stopped)) => {
                 self.attempted = Snapshot::default();
-                return output::note(format!("{name}: {host} has stopped, so the deployment is repeated"));
+                return output::note(format!("{name}: {stopped} has stopped, so the deployment is repeated"));
             }
-            Err(why) => output::note(format!("{name}: {why}")),
+            (Err(why), _) => output::note(format!("{name}: {why}")),
         }
         output::note(format!("{name}: watching for changes"));
+    }
+
+    /// Returns a host that has stopped since the previous attempt. A rollout includes it until its lease ends, and then fails.
+    async fn take_stopped_host(&mut self, hosts: u8) -> Option<String> {
+        let running = running_agents(hosts).await.into_iter().map(|(host, _)| host).collect();
+        let known = std::mem::replace(&mut self.known_hosts, running);
+        known.difference(&self.known_hosts).next().cloned()
     }
 
     fn watch(&mut self, folders: impl IntoIterator<Item = PathBuf>) {
