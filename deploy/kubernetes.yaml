@@ -10,7 +10,7 @@ spec:
   selector: { app.kubernetes.io/name: odeon }
   ports:
     - { name: quic, port: 7400, protocol: UDP }
-    - { name: http, port: 7480 }
+    - { name: https, port: 7480 }
 ---
 apiVersion: v1
 kind: Service
@@ -19,7 +19,7 @@ metadata:
 spec:
   selector: { app.kubernetes.io/name: odeon }
   ports:
-    - { name: http, port: 7480 }
+    - { name: https, port: 7480 }
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
@@ -76,6 +76,8 @@ spec:
             - --worker=/worker
             - --worker-host=0.0.0.0
             - --http=0.0.0.0:7480
+            - --http-cert=/secrets/cert.pem
+            - --http-key=/secrets/key.pem
             - --http-token-file=/secrets/http-token
             - --http-read-token-file=/secrets/read-token
             - --backup-every=1h
@@ -87,21 +89,24 @@ spec:
                 fieldRef: { fieldPath: metadata.name }
           ports:
             - { name: quic, containerPort: 7400, protocol: UDP }
-            - { name: http, containerPort: 7480 }
+            - { name: https, containerPort: 7480 }
           startupProbe:
-            httpGet: { path: /healthz, port: 7480 }
+            httpGet: { path: /healthz, port: 7480, scheme: HTTPS }
             periodSeconds: 2
             failureThreshold: 300
           livenessProbe:
-            httpGet: { path: /healthz, port: 7480 }
+            httpGet: { path: /healthz, port: 7480, scheme: HTTPS }
             timeoutSeconds: 5
             failureThreshold: 6
           readinessProbe:
-            httpGet: { path: /readyz, port: 7480 }
+            # A host that is cut off must not count as available, or the disruption budget would allow evicting another voter.
+            httpGet: { path: "/readyz?quorum=true", port: 7480, scheme: HTTPS }
             periodSeconds: 2
             timeoutSeconds: 2
           resources:
             requests: { cpu: 500m, memory: 512Mi }
+            # A Python worker starts one process for each core. Without a limit, those are all cores of the node.
+            limits: { cpu: "2" }
           securityContext:
             allowPrivilegeEscalation: false
             capabilities: { drop: [ALL] }

@@ -3,8 +3,9 @@
 
 use crate::{
     harness::{Agent, Convention, copy_of_data, executable, free_address, wait_for},
-    workflows,
+    workflows::{self, payments::Payments, tasks},
 };
+use odeon_protocol::checked_json;
 use std::{
     path::{Path, PathBuf},
     process::Command,
@@ -31,7 +32,7 @@ fn the_error_for_a_wrong_clock_shows_both_times() {
     let scripts = tempfile::tempdir().expect("a directory");
     let convention = Convention::one(&[]);
     let (peer, token) = (convention.agents[0].quic.clone(), convention.token("voter"));
-    for (offset, says) in [("-3d", "the certificate is not valid before 20"), ("+3d", "the certificate expired at 20")]
+    for (offset, says) in [("-9d", "the certificate is not valid before 20"), ("+9d", "the certificate expired at 20")]
     {
         let (name, ip, data) = convention.next_place();
         let program = at(offset, scripts.path());
@@ -50,7 +51,7 @@ fn the_error_for_a_wrong_clock_shows_both_times() {
 
 #[test]
 #[ignore = "needs faketime: .ci/run clocks"]
-fn a_cluster_that_was_off_for_three_days_forms_again() {
+fn a_cluster_that_was_off_for_nine_days_forms_again() {
     let scripts = tempfile::tempdir().expect("a directory");
     let probe = executable("probe");
     let worker = ["--worker", probe.to_str().expect("UTF-8")];
@@ -60,7 +61,7 @@ fn a_cluster_that_was_off_for_three_days_forms_again() {
         (convention.agents[2].ask("probe.counter/kept", "Get", "")["value"] == 2).then_some(())
     });
     convention.agents.iter_mut().for_each(Agent::kill);
-    let later = at("+72h", scripts.path());
+    let later = at("+9d", scripts.path());
     convention.agents.iter_mut().for_each(|agent| agent.again_as(&later, &worker));
     convention.agents.iter_mut().for_each(Agent::ready);
     for agent in &convention.agents {
@@ -125,14 +126,54 @@ fn an_upgrade_finishes_although_all_certificates_have_expired() {
     convention.spawn(&token, &[]).ready();
     wait_for("three voters", || (convention.agents[0].json(&["status"])["failover"] == true).then_some(()));
     convention.agents.iter_mut().for_each(Agent::kill);
-    let later = at("+3d", scripts.path());
+    let later = at("+9d", scripts.path());
     for agent in &mut convention.agents {
         let path = agent.data.join("identity.json");
-        let record = std::fs::read_to_string(&path).expect("it is there");
-        let earlier = record.replace(r#""version": 2"#, r#""version": 1"#);
-        assert_ne!(earlier, record);
-        std::fs::write(path, earlier).expect("it is writable");
+        let record = std::fs::read(&path).expect("it is there");
+        let mut earlier = checked_json::from_slice::<serde_json::Value>(&record).expect("it is intact").value;
+        earlier["version"] = 1.into();
+        std::fs::write(path, earlier.to_string()).expect("it is writable");
         agent.again_as(&later, &[]);
     }
     convention.agents.iter_mut().for_each(Agent::ready);
+}
+
+/// Restarts some of three hosts with a shifted clock while a task waits for its retry.
+fn assert_cluster_survives(offset: &str, shifted_hosts: usize) {
+    let scripts = tempfile::tempdir().expect("a directory");
+    let payments = Payments::start(1, 100);
+    let mut convention = tasks::start_orders(3, &payments, &[]);
+    convention.agents[0].ask("probe.order/a", "Pay", r#"{"number": 0}"#);
+    wait_for("a failed attempt", || convention.agents[0].json(&["tasks"])[0]["error"].as_str().map(drop));
+    let program = at(offset, scripts.path());
+    convention.agents[..shifted_hosts].iter_mut().for_each(|agent| assert!(agent.stop()));
+    convention.agents[..shifted_hosts].iter_mut().for_each(|agent| agent.again_as(&program, &[]));
+    convention.agents.iter_mut().for_each(Agent::ready);
+    let [first, _, last] = &mut convention.agents[..] else { unreachable!() };
+    let has_failover = |agent: &Agent| (agent.json(&["status"])["failover"] == true).then_some(());
+    wait_for("a failover to be possible", || has_failover(first));
+    assert_eq!(first.json(&["tasks"])[0]["name"], "probe.order/a", "{offset} on {shifted_hosts}");
+    let calls = payments.state().calls;
+    wait_for("a retry", || (payments.state().calls > calls).then_some(()));
+
+    assert!(last.stop());
+    last.again(&[]);
+    last.ready();
+    wait_for("the host to rejoin", || has_failover(first).and_then(|()| has_failover(last)));
+}
+
+#[test]
+#[ignore = "needs faketime: .ci/run clocks"]
+fn hosts_rejoin_and_retries_continue_after_all_clocks_were_set_back() {
+    assert_cluster_survives("-2h", 3);
+}
+
+mod slow {
+    #[test]
+    #[ignore = "slow, and needs faketime: .ci/long damage"]
+    fn hosts_rejoin_and_retries_continue_with_any_shift_of_one_clock_or_all() {
+        for offset in ["-10m", "+10m", "-2h", "+2h", "-2d", "+2d"] {
+            [1, 3].into_iter().for_each(|hosts| super::assert_cluster_survives(offset, hosts));
+        }
+    }
 }

@@ -13,6 +13,7 @@ mod bundles;
 mod capabilities;
 mod clocks;
 mod counters;
+mod damage;
 mod dashboard;
 mod deployments;
 mod examples;

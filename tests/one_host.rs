@@ -256,11 +256,13 @@ fn a_settled_tell_reports_its_outcome() {
 }
 
 #[test]
-fn a_tell_over_http_is_accepted_even_if_its_handler_fails() {
+fn a_tell_over_http_returns_the_error_of_a_handler_that_fails_at_once() {
     let (convention, address) = probe_over_http();
     assert_eq!(convention.agents[0].odeon(&["create", "probe.crasher", "--name", "x1"]).code, 0);
-    let (status, body) = http(&address, "POST /v1/tell/x1/Panic", r#"{"text": "on purpose"}"#);
-    assert_eq!(status, 202, "{body}");
+    // A tell is accepted if the handler needs more than a quarter of a second, which happens on a busy machine.
+    let tell = || http(&address, "POST /v1/tell/x1/Panic", r#"{"text": "on purpose"}"#);
+    let body = wait_for("the handler's error", || Some(tell()).filter(|(status, _)| *status == 500)).1;
+    assert!(body.contains("handler_failed") && body.contains("on purpose"), "{body}");
     let (status, body) = http(&address, "PUT /v1/tell/x1/Panic", "");
     assert!(status == 405 && body.contains(r#""kind":"method""#), "{status}: {body}");
 }

@@ -11,7 +11,7 @@ use std::{
 
 /// The minimum that the first recovery adds to every epoch.
 const EPOCH_INCREASE: u64 = 1 << 32;
-const REFUSED: &str = "was recovered without this host, so this host's data is outdated. If that was intended, remove its data directory and join again";
+const REFUSED: &str = "was recovered without this host, so this host's data is outdated. If that was intended, move its data directory aside and join again";
 
 fn probe() -> String {
     executable("probe").to_str().expect("UTF-8").to_owned()

@@ -10,27 +10,27 @@ services:
     init: true
     restart: unless-stopped
     stop_grace_period: 60s
+    # The agent binds the private address itself. If that address appears late at boot, Docker restarts the agent until it can.
+    # Docker would not retry a published port, and its rules for those come before most firewalls.
+    network_mode: host
     # Any other setting of the agent, and any variable for your worker, can go there too.
     env_file: .env
     environment:
       ODEON_NAME: ${ODEON_NAME:?Set it in .env to a name that no other machine has}
-      ODEON_ADVERTISE: ${ODEON_ADDRESS:?Set it in .env to the private IP address of this machine}:7400
+      ODEON_LISTEN: ${ODEON_ADDRESS:?Set it in .env to the private IP address of this machine}:7400
       ODEON_JOIN: ${ODEON_JOIN:?Set it in .env to the addresses of the seeds}
       ODEON_EXPECT: ${ODEON_EXPECT:-3}
       ODEON_SECRET_FILE: /secrets/cluster
       ODEON_DATA: /var/lib/odeon
       ODEON_WORKER: ${ODEON_WORKER:-/worker}
-      ODEON_WORKER_HOST: 0.0.0.0
-      ODEON_HTTP: 0.0.0.0:7480
+      ODEON_HTTP: ${ODEON_ADDRESS}:7480
+      ODEON_HTTP_CERT: ${ODEON_HTTP_CERT:-/secrets/cert.pem}
+      ODEON_HTTP_KEY: ${ODEON_HTTP_KEY:-/secrets/key.pem}
       ODEON_HTTP_TOKEN_FILE: /secrets/http-token
       ODEON_HTTP_READ_TOKEN_FILE: /secrets/read-token
       ODEON_BACKUP_EVERY: ${ODEON_BACKUP_EVERY-1h}
       ODEON_BACKUP_TO: ${ODEON_BACKUP_TO-/backups}
       ODEON_STOP_DELAY: ${ODEON_STOP_DELAY:-5s}
-    # Docker's rules come before most firewalls, so these are published only on the private address. Add your worker's ports here.
-    ports:
-      - ${ODEON_ADDRESS}:7400:7400/udp
-      - ${ODEON_ADDRESS}:7480:7480
     volumes:
       - data:/var/lib/odeon
       - backups:/backups

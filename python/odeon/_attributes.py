@@ -50,10 +50,13 @@ def _others(value: object, known: set[str], elsewhere: Collection[str]) -> list[
     return [name for name in (*names, *elsewhere) if name not in known and hasattr(value, name)]
 
 
-def of_dataclass(cls: Any, annotated: Collection[str]) -> Loaded:
-    """`annotated` has the attributes with a type hint, including those of bases that are not dataclasses."""
+def of_dataclass(cls: Any, annotated: Collection[str], extras: Collection[str]) -> Loaded:
+    """`annotated` has the attributes with a type hint, including those of bases that are not dataclasses.
+
+    `extras` are saved too, although they are not fields.
+    """
     fields, members = dataclasses.fields(cls), _members(cls)
-    known = {field.name for field in fields} | _caches(cls) | {"__orig_class__"}
+    known = {field.name for field in fields} | _caches(cls) | {"__orig_class__", *extras}
     known |= {name for name in members if name.startswith("_")} - _slots(cls)
     known |= {f"_{field.name}" for field in fields if inspect.isdatadescriptor(members.get(field.name))}
     # A change to a container in the class body leaves no trace in the instance.
@@ -81,7 +84,7 @@ def of_dataclass(cls: Any, annotated: Collection[str]) -> Loaded:
     has_custom_code = has_setters or (is_mutable and cls.__hash__ not in (None, object.__hash__))
     if not elsewhere and not cls.__dictoffset__:
         return Loaded(cls, is_mutable, has_custom_code=has_custom_code)
-    is_counted = not elsewhere and not _slots(cls) and _sets_every_field(cls)
+    is_counted = not elsewhere and not extras and not _slots(cls) and _sets_every_field(cls)
     return Loaded(cls, is_mutable, check, len(fields) if is_counted else None, has_custom_code)
 
 

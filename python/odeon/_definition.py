@@ -49,8 +49,9 @@ class Definition:
         self._arguments = _constructor_parameters(cls, found.get("__init__"))
         name, arguments = self._describe_arguments()
         self.args = _native.Codec(name, arguments)
-        # Earlier releases have stored dataclasses without running `__post_init__`, and those actors must still start.
-        self._validate = _validation.validator(arguments, name) if _models.has_model(arguments) else None
+        self.parameters = [parameter.name for parameter in self._arguments]
+        self._validate = _validation.validator(arguments, name)
+        self._has_model = _models.has_model(arguments)
         self.state = State(cls, self.options.state) if self.options.durable else None
         if self.state is not None:
             self._add_checks(self.state)
@@ -121,8 +122,13 @@ class Definition:
         bound.apply_defaults()
         return bound.args[0] if len(bound.args) == 1 else bound.args or None
 
+    def finish_args(self, encoded: bytes, json: bytes) -> bytes:
+        """Validates the arguments that were read from JSON, and computes their defaults."""
+        return self.args.encode(self._validate(self.args.decode(encoded), json))
+
     def construct(self, actor: Actor, packed: Any, json: bytes | None = None) -> None:
-        if json is not None and self._validate is not None:
+        # Release 0.1 has stored the JSON of named actors without running `__post_init__`, and those must still start.
+        if json is not None and (self._has_model or actor.ctx.global_name is None):
             packed = self._validate(packed, json)
         for name, default in self.defaults.items():
             setattr(actor, name, default())

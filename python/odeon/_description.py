@@ -26,6 +26,7 @@ class Label:
     is_hidden: bool = False
     is_required: bool = False
     alias: str | None = None
+    default_factory: Callable[[], bytes] | None = None
 
 
 @dataclass(frozen=True)
@@ -54,12 +55,14 @@ class Description:
     loaded: Loaded | None = None
     validate: Callable[[Any, dict[str, Any], Any], Any] | None = None
     """Finishes an object that was read from JSON. It gets the object, the fields that the JSON had, and the JSON."""
-    discriminator: str | None = None
-    """The key that the JSON of a union of models has to have."""
+    json: object = None
+    """The `ModelJson` of a type whose JSON is pydantic's. Only the outermost one is used."""
 
 
 FIELDS_SET = Label("model_fields_set", default=b"\0", is_default_computed=True, is_hidden=True)
 """The last field of a pydantic model, which only Odeon uses. Its default is an empty map."""
+NODES = Label("nodes")
+"""The only field of a type that contains itself. See `_recursion`."""
 ABSENT = object()
 """The value of a key that a `TypedDict` omits."""
 
@@ -68,7 +71,7 @@ def fields_of(description: Description) -> list[tuple[Label, Description]]:
     """Returns the fields of a dataclass, model, `NamedTuple` or `TypedDict`. Other types have none."""
     record = description.parts[0] if description.kind == "converted" else description
     fields = zip(record.labels, record.parts, strict=True) if record.kind == "record" else ()
-    return [(label, part) for label, part in fields if label is not FIELDS_SET]
+    return [(label, part) for label, part in fields if label is not FIELDS_SET and label is not NODES]
 
 
 def converted(

@@ -2,21 +2,26 @@
 
 import dataclasses
 import enum
+import sys
 import typing
 from collections import Counter, OrderedDict, abc, defaultdict, deque
 from collections.abc import Callable, Sequence
 from datetime import datetime
-from functools import partial
+from functools import partial, reduce
 from types import NoneType, UnionType
 from typing import Annotated, Any, Literal, TypeAlias, get_args, get_origin
 
 from . import _forms, _library_types, _models, _native, _records, _unions
-from ._annotations import annotations, substituted
+from ._annotations import annotations, resolve, substituted
 from ._description import GENERIC, JSON, SIMPLE, Description, Label, Loaded, converted
+from ._model_json import with_pydantic_json
+from ._recursion import ContainsItself, Recursion
 
-_CONCRETE: dict[object, type] = {abc.Sequence: list, abc.Mapping: dict, abc.Set: set}
+_CONCRETE: dict[object, type] = {abc.Sequence: list, abc.Iterable: list, abc.Mapping: dict, abc.Set: set}
 _CONCRETE |= {abc.MutableSequence: list, abc.MutableMapping: dict, abc.MutableSet: set}
 _FREE_FORM: dict[object, tuple[Any, ...]] = {dict: (str, Any), list: (Any,)}
+_Build = Callable[[tuple[Any, ...]], Description]
+"""Describes a type, given the types around its parts."""
 
 
 class _As:
@@ -62,21 +67,22 @@ def describe(hint: Any, where: str, outer: tuple[Any, ...] = (), is_key: bool = 
     if origin is Annotated:
         fixed = [mark.description for mark in arguments[1:] if isinstance(mark, _As)]
         described = fixed[0] if fixed else inner(arguments[0])
-        keys = [key for mark in arguments[1:] if isinstance(key := getattr(mark, "discriminator", None), str)]
-        return dataclasses.replace(described, discriminator=keys[0]) if keys else described
+        # The marks may have a discriminator or a validator.
+        return described if described.json is None else with_pydantic_json(hint, described, where)
     if isinstance(hint, typing.NewType):
         return inner(hint.__supertype__)
     if hint in outer:
-        raise _unsupported(hint, where, "It contains itself. Use `odeon.Json`, or a list of nodes with indexes")
+        return _link(hint, where, outer)
     if hint is Any and not is_key:
         return JSON
     if hint is datetime and any(map(_models.is_model, outer)):
         return _library_types.ZONED
     if found := _models.field_type(hint):
         return found
-    if type(origin).__name__ == "TypeAliasType":
-        value = substituted(origin.__value__, dict(zip(origin.__type_params__, arguments, strict=False)))
-        return describe(value, where, (*outer, hint), is_key)
+    if _is_alias(hint):
+        variables = dict(zip(origin.__type_params__, arguments, strict=False))
+        value = substituted(resolve(origin.__value__, origin, where), variables)
+        return _enclosing(hint, where, outer, lambda within: describe(value, where, within, is_key))
     if isinstance(origin, type) and origin in SIMPLE:
         return SIMPLE[origin]
     if isinstance(origin, type) and origin in GENERIC:
@@ -101,6 +107,36 @@ def describe(hint: Any, where: str, outer: tuple[Any, ...] = (), is_key: bool = 
 def _unsupported(hint: Any, where: str, advice: str) -> TypeError:
     name = hint.__name__ if isinstance(hint, type) else hint
     return TypeError(f"{where}: the type `{name}` cannot be sent or saved. {advice}")
+
+
+def _link(hint: Any, where: str, outer: tuple[Any, ...]) -> Description:
+    for recursion in outer:
+        if isinstance(recursion, Recursion) and recursion.hint == hint:
+            return recursion.link
+    # Odeon's own JSON would show the list of nodes.
+    if not (_models.is_model(hint) or (_is_alias(hint) and "pydantic" in sys.modules)):
+        raise _unsupported(hint, where, "It contains itself. Use a pydantic model, or `odeon.Json`")
+    raise ContainsItself(hint)
+
+
+def _is_alias(hint: Any) -> bool:
+    return type(get_origin(hint) or hint).__name__ == "TypeAliasType"
+
+
+def _enclosing(hint: Any, where: str, outer: tuple[Any, ...], build: _Build) -> Description:
+    """Describes a type that may contain itself."""
+    try:
+        return build((*outer, hint))
+    except ContainsItself as found:
+        if found.hint != hint:
+            raise
+    recursion = Recursion(hint, where)
+    return with_pydantic_json(hint, recursion.whole(build((*outer, recursion, hint))), where)
+
+
+def _model(cls: Any, outer: tuple[Any, ...]) -> Description:
+    described = _models.describe(cls, partial(_records.record, cls, partial(describe, outer=outer)))
+    return with_pydantic_json(cls, described, cls.__name__)
 
 
 def _container(origin: Any, arguments: tuple[Any, ...], inner: Callable[..., Description]) -> Description | None:
@@ -147,35 +183,36 @@ def _items(sequence: Sequence[object]) -> tuple[object, ...]:
 
 
 def _union(hint: Any, where: str, inner: Callable[[Any], Description]) -> Description:
-    members = [member for member in get_args(hint) if member is not NoneType]
+    members = _unions.without_covered_literals([member for member in get_args(hint) if member is not NoneType])
     parts, classes = [*map(inner, members)], [get_origin(member) or member for member in members]
     if len(members) == 1:
         some = parts[0]
     elif all(map(dataclasses.is_dataclass, classes)) and len({cls.__name__ for cls in classes}) == len(members):
         some = Description("union", parts, [Label(cls.__name__) for cls in classes])
-    elif untagged := _unions.untagged(members, parts):
-        some = untagged
     else:
-        raise _unsupported(hint, where, "Use a union of classes with different names, or `odeon.Json`")
+        some = _unions.untagged(members, parts, where)
+        if all(part.json is not None for part in parts):
+            some = with_pydantic_json(reduce(lambda one, other: one | other, members), some, where)
     return Description("option", [some]) if NoneType in get_args(hint) else some
 
 
 def _class(hint: Any, where: str, outer: tuple[Any, ...]) -> Description | None:
     cls, inner = get_origin(hint) or hint, partial(describe, outer=(*outer, hint))
     if isinstance(cls, enum.EnumType):
-        if enum.Flag in cls.__mro__:
-            raise _unsupported(cls, where, "Use a `set` of an `Enum` instead of a `Flag`")
         members: list[enum.Enum] = list(cls)
+        if issubclass(cls, enum.Flag):
+            return _unions.flags(cls)
         has_values = outer and _models.is_model(outer[-1]) and outer[-1].model_config.get("use_enum_values")
         objects = [member.value for member in members] if has_values else members
         return Description("choice", labels=[*map(_unions.label_of, members)], objects=objects)
     if _models.is_model(cls):
-        return _models.describe(cls, partial(_records.record, cls, inner))
+        return _enclosing(cls, cls.__name__, outer, partial(_model, cls))
     # `typing.is_typeddict` does not recognize the class of `typing_extensions`, which pydantic needs on Python 3.11.
     if hasattr(cls, "__optional_keys__"):
         return _records.typed_dict(hint, inner)
     if hasattr(cls, "_field_defaults") and annotations(cls):
         return _records.named_tuple(hint, inner)
     if hasattr(cls, "__dataclass_fields__"):
-        return _records.dataclass(hint, inner)
+        described = _records.dataclass(hint, inner)
+        return with_pydantic_json(hint, described, where) if "__pydantic_validator__" in vars(cls) else described
     return _library_types.describe(cls, get_args(hint))

@@ -19,8 +19,11 @@ def codec_of(hint: Any) -> tuple[_native.Codec, Callable[[Any, bytes], Any]]:
     return _codecs[hint]
 
 
-def from_json(hint: type[T], json: bytes | str, *, strict: bool = False) -> T:
-    """Parses and checks JSON. Raises `Decode` if it does not match, or with `strict` if it has an unknown field."""
+def from_json(hint: type[T], json: bytes | str, *, strict: bool | None = None) -> T:
+    """Parses and checks JSON. Raises `Decode` if it does not match.
+
+    An unknown field is refused if its object also omits one. `strict=True` always refuses it, and `False` never does.
+    """
     (codec, validate), json = codec_of(hint), json.encode() if isinstance(json, str) else json
     value: T = validate(codec.read_json(json, strict), json)
     return value

@@ -77,7 +77,8 @@ def _array(numpy: Any, scalar: Any) -> Description:
             raise TypeError(f"expected a plain ndarray, but got {type(array).__name__}")
         if array.dtype.kind not in "biufcmMSU":
             raise TypeError(f"an array of the dtype {array.dtype} cannot be sent or saved. Use a list")
-        if has_dtype and not numpy.issubdtype(array.dtype, scalar):
+        # Some dtypes have two classes, such as `int64` and `longlong`. The text of the dtype selects the usual one.
+        if has_dtype and not numpy.issubdtype(array.dtype.str, scalar) and not numpy.issubdtype(array.dtype, scalar):
             raise TypeError(f"expected an array of {scalar.__name__}, but got {array.dtype}")
         return array_parts(array)
 

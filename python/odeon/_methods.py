@@ -51,3 +51,14 @@ def assigned_attributes(cls: type) -> Iterator[str]:
             is_assignment = store.opname == "STORE_ATTR" and target == code.co_varnames[:1]
             if is_assignment and not isinstance(getattr(cls, store.argval, None), property):
                 yield store.argval
+
+
+def attributes_set_to_none(cls: type) -> set[str]:
+    """Returns each public `x` for which a `__post_init__` contains `self.x = None`."""
+    names = set()
+    for hook in filter(None, (vars(base).get("__post_init__") for base in cls.__mro__)):
+        steps = list(dis.get_instructions(hook)) if inspect.isfunction(hook) else []
+        for value, store in zip(steps, steps[2:], strict=False):
+            if value.opname == "LOAD_CONST" and value.argval is None and store.opname == "STORE_ATTR":
+                names.add(store.argval)
+    return {name for name in names.intersection(assigned_attributes(cls)) if not name.startswith("_")}

@@ -11,6 +11,7 @@ from datetime import date
 from types import SimpleNamespace
 from typing import Annotated, Any
 
+from . import _lazy_lists
 from ._description import FIELDS_SET, JSON, SIMPLE, Description, Label, Loaded, converted
 from ._library_types import ZONED, as_string
 from ._records import Field, is_computed
@@ -50,7 +51,7 @@ def fields_of(cls: Any) -> list[Field]:
         hint: Any = Annotated[(info.annotation, *info.metadata, info)]
         has_default = not info.is_required() and not info.default_factory_takes_validated_data
         default = info.get_default(call_default_factory=True) if has_default else MISSING
-        fields.append(Field(name, hint, default, is_computed(info.default_factory)))
+        fields.append(Field(name, hint, default, info.default_factory if is_computed(info.default_factory) else None))
     return fields
 
 
@@ -88,6 +89,7 @@ class _Model:
         ]
         self._current_names = {name: field.name for field in fields for name in (*field.former_names, field.name)}
         self.has_extras = cls.model_config.get("extra") == "allow"
+        self._has_lazy_lists = _lazy_lists.may_have_any(cls.__pydantic_core_schema__)
 
     def _probably_set(self, values: dict[str, Any]) -> set[str]:
         names = set(self._names)
@@ -100,6 +102,8 @@ class _Model:
         if type(model) not in self.classes:
             raise TypeError(f"expected {self._cls.__name__}, but got {type(model).__name__}")
         values, given = model.__dict__, model.__pydantic_fields_set__
+        if self._has_lazy_lists:
+            _lazy_lists.fill(values)
         differing = (self._probably_set(values) ^ given) & self._names
         exceptions = {name: name in given for name in sorted(differing)} if differing else {}
         return SimpleNamespace(**values, model_extra=model.__pydantic_extra__, model_fields_set=exceptions)
@@ -128,19 +132,6 @@ class _Model:
         set_slot(model, "__pydantic_extra__", extras)
         return model
 
-    def validate(self, _: object, given: dict[str, Any], json: Any) -> Any:
-        if self._cls.__pydantic_root_model__:
-            return self._cls.model_validate(given["root"])
-        known = {
-            *self._current_names,
-            *map(_alias, self._cls.__pydantic_fields__.values()),
-            "model_extra",
-            "model_fields_set",
-        }
-        others = {key: value for key, value in (json or {}).items() if key not in known}
-        extras = given.pop("model_extra", {})
-        return self._cls.model_validate(extras | others | given, by_name=True, by_alias=False)
-
 
 def _shallow_copy(value: object) -> object:
     return copy.copy(value) if isinstance(value, list | dict | set) else value
@@ -166,4 +157,4 @@ def describe(cls: Any, record_of: Callable[[Sequence[Field]], Description]) -> D
         exceptions = Description("map", [SIMPLE[str], SIMPLE[bool]])
         record = replace(record, labels=[*labels, FIELDS_SET], parts=[*record.parts, exceptions])
     loaded = Loaded(cls, is_mutable=bool(fields) and not cls.model_config.get("frozen"))
-    return replace(converted(record, model.classes, model.simplify, model.restore, loaded), validate=model.validate)
+    return converted(record, model.classes, model.simplify, model.restore, loaded)

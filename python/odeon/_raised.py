@@ -87,7 +87,7 @@ def _hint(cls: type, name: str) -> Any:
 def _write(cls: type, name: str, value: object) -> object:
     if (hint := _hint(cls, name)) is not None:
         with contextlib.suppress(TypeError):
-            return json.loads(codec_of(hint)[0].write_json(value))
+            return json.loads(codec_of(hint)[0].write_own_json(value))
     return json.loads(json.dumps(value, default=str))
 
 
@@ -133,6 +133,6 @@ def _copy(cls: Any, error: Handler, summary: str, payload: str) -> Handler:
         vars(copy)[name] = value
         with contextlib.suppress(TypeError, Error):
             if (hint := _hint(cls, name)) is not None:
-                vars(copy)[name] = codec_of(hint)[0].read_json(json.dumps(value).encode(), False)
+                vars(copy)[name] = codec_of(hint)[0].read_own_json(json.dumps(value).encode())
     vars(copy).update(_odeon_text=text, remote_traceback=error.remote_traceback)
     return copy

@@ -3,13 +3,13 @@
 import dataclasses
 from collections.abc import Callable, Mapping, Sequence
 from functools import partial
-from types import SimpleNamespace
-from typing import Any, NotRequired, Required, get_args, get_origin
+from types import SimpleNamespace, UnionType
+from typing import Annotated, Any, NotRequired, Required, Union, get_args, get_origin
 
 from . import _attributes, _native
 from ._annotations import annotations, instance_attributes, resolve, substituted, type_arguments, unhinted_attributes
 from ._description import ABSENT, Description, Label, converted
-from ._methods import assigned_attributes, parameters
+from ._methods import assigned_attributes, attributes_set_to_none, parameters
 
 Describe = Callable[[Any, str], Description]
 """Describes a hint, given the name of its field."""
@@ -28,11 +28,24 @@ class Field:
     hint: Any
     default: object
     """It is `dataclasses.MISSING` if there is none, and `ABSENT` for a key that may be omitted."""
-    is_computed: bool = False
+    factory: Callable[[], object] | None = None
+    """Makes the default, if that may differ each time."""
+
+    @property
+    def is_computed(self) -> bool:
+        return self.factory is not None
 
     @property
     def former_names(self) -> list[str]:
-        return [name for mark in getattr(self.hint, "__metadata__", ()) if isinstance(mark, Was) for name in mark.names]
+        return [name for mark in _marks(self.hint) if isinstance(mark, Was) for name in mark.names]
+
+
+def _marks(hint: Any) -> list[object]:
+    """Includes those in `Annotated[int, mark] | None`."""
+    if get_origin(hint) is Annotated:
+        return [*_marks(get_args(hint)[0]), *hint.__metadata__]
+    members = get_args(hint) if get_origin(hint) in (Union, UnionType) else ()
+    return [mark for member in members for mark in _marks(member)]
 
 
 def default_of(field: "dataclasses.Field[Any]") -> object:
@@ -47,6 +60,12 @@ def is_computed(factory: object) -> bool:
     return code is None or bool(code.co_names or code.co_freevars)
 
 
+def _computing_factory(field: "dataclasses.Field[Any]") -> Callable[[], object] | None:
+    """The default may be a pydantic `Field`, which has its own factory."""
+    factories = field.default_factory, getattr(field.default, "default_factory", None)
+    return partial(_dataclass_default, field) if any(map(is_computed, factories)) else None
+
+
 def fields_of(hint: Any, names: Sequence[str], defaults: Mapping[str, object]) -> list[Field]:
     """Returns some annotated attributes of a class, which may have type arguments."""
     cls = get_origin(hint) or hint
@@ -54,9 +73,9 @@ def fields_of(hint: Any, names: Sequence[str], defaults: Mapping[str, object]) -
     for name in names:
         resolved = resolve(*declared[name], f"{cls.__name__}.{name}")
         field = getattr(cls, "__dataclass_fields__", {}).get(name) or getattr(cls, name, None)
-        computed = isinstance(field, dataclasses.Field) and is_computed(field.default_factory)
+        factory = _computing_factory(field) if isinstance(field, dataclasses.Field) else None
         own = substituted(resolved, arguments.get(declared[name][1], {}))
-        fields.append(Field(name, own, defaults.get(name, dataclasses.MISSING), computed))
+        fields.append(Field(name, own, defaults.get(name, dataclasses.MISSING), factory))
     return fields
 
 
@@ -69,16 +88,23 @@ def record(
     """Describes the fields as a struct."""
     taken, parts, labels = {field.name for field in fields}, [], []
     for field in fields:
-        where, default = f"{cls.__name__}.{field.name}", None
+        where = f"{cls.__name__}.{field.name}"
         part = describe(field.hint, where)
         parts.append(Description("omittable", [part], objects=[ABSENT]) if field.default is ABSENT else part)
-        if reused := taken.intersection(field.former_names):
+        if reused := taken.intersection(field.former_names) - {field.name}:
             raise TypeError(f"{where}: its former name {min(reused)!r} also belongs to another field")
         taken.update(field.former_names)
-        if field.default is not dataclasses.MISSING:
-            default = _native.Codec(f"the default of {where}", parts[-1]).encode(field.default)
-        labels.append(Label(field.name, field.former_names, default, field.is_computed, field.default is ABSENT))
+        labels.append(_label(field, parts[-1], where))
     return Description("record", parts, labels, objects)
+
+
+def _label(field: Field, of: Description, where: str) -> Label:
+    label = Label(field.name, field.former_names, None, field.is_computed, field.default is ABSENT)
+    if field.default is dataclasses.MISSING:
+        return label
+    encode, factory = _native.Codec(f"the default of {where}", of).encode, field.factory
+    fresh = None if factory is None else lambda: encode(factory())
+    return dataclasses.replace(label, default=encode(field.default), default_factory=fresh)
 
 
 def typed_dict(hint: Any, describe: Describe) -> Description:
@@ -116,13 +142,15 @@ def named_tuple(hint: Any, describe: Describe) -> Description:
 
 def dataclass(hint: Any, describe: Describe) -> Description:
     cls = get_origin(hint) or hint
-    _refuse_undeclared_attributes(cls)
+    # Libraries such as pydantic-ai keep an attribute out of the constructor in this way.
+    extras = sorted(attributes_set_to_none(cls) - set(cls.__dataclass_fields__))
+    _refuse_undeclared_attributes(cls, extras)
     defaults = {field.name: _dataclass_default(field) for field in dataclasses.fields(cls)}
-    fields = fields_of(hint, list(defaults), defaults)
+    fields = fields_of(hint, list(defaults), defaults) + [Field(name, Any, None) for name in extras]
     setter = [] if cls.__setattr__ is object.__setattr__ else [object.__setattr__]
     return dataclasses.replace(
         record(cls, describe, fields, [cls, partial(object.__new__, cls), *setter]),
-        loaded=_attributes.of_dataclass(cls, instance_attributes(cls)),
+        loaded=_attributes.of_dataclass(cls, instance_attributes(cls), extras),
         validate=_validator(cls, [field.name for field in fields if field.is_computed]),
     )
 
@@ -135,13 +163,11 @@ def _dataclass_default(field: "dataclasses.Field[Any]") -> object:
 
 
 def _validator(cls: Any, computed: list[str]) -> Callable[[Any, dict[str, Any], Any], Any] | None:
-    if "__pydantic_validator__" in vars(cls):
-        return lambda _, given, __: cls.__pydantic_validator__.validate_python(given, by_name=True)
     # JSON has no values for an `InitVar`.
     has_hook = hasattr(cls, "__post_init__") and not parameters(cls.__post_init__)
 
     def validate(value: Any, given: dict[str, Any], _: object) -> Any:
-        fresh = {name: default_of(cls.__dataclass_fields__[name]) for name in computed if name not in given}
+        fresh = {name: _dataclass_default(cls.__dataclass_fields__[name]) for name in computed if name not in given}
         for name, field in (given | fresh).items():
             object.__setattr__(value, name, field)
         if has_hook:
@@ -151,9 +177,9 @@ def _validator(cls: Any, computed: list[str]) -> Callable[[Any, dict[str, Any], 
     return validate if has_hook or computed else None
 
 
-def _refuse_undeclared_attributes(cls: type) -> None:
+def _refuse_undeclared_attributes(cls: type, extras: Sequence[str]) -> None:
     """Refuses a dataclass whose copies would lack an attribute. A cache with a default in the class body is allowed."""
-    fields = {field.name for field in dataclasses.fields(cls)}
+    fields = {field.name for field in dataclasses.fields(cls)}.union(extras)
     for name in sorted({*assigned_attributes(cls), *unhinted_attributes(cls)} - fields):
         if not (name.startswith("_") and hasattr(cls, name)):
             raise TypeError(

@@ -6,6 +6,7 @@ from . import _native, _raised
 from ._description import SIMPLE, Description, converted
 from ._durations import Duration, seconds
 from ._errors import Handler
+from ._json import from_json, to_json
 from ._loop import block, wait
 from ._message import TYPES, Message
 
@@ -83,7 +84,13 @@ class Ref(Generic[A_co]):
 
     @classmethod
     def __get_pydantic_core_schema__(cls, *_: object) -> dict[str, object]:
-        return {"type": "is-instance", "cls": cls}
+        parse = {"type": "no-info", "function": lambda address: from_json(cls, to_json(address))}
+        in_json = {"type": "function-after", "function": parse, "schema": {"type": "str"}}
+        return {"type": "json-or-python", "json_schema": in_json, "python_schema": {"type": "is-instance", "cls": cls}}
+
+    @classmethod
+    def __get_pydantic_json_schema__(cls, *_: object) -> dict[str, object]:
+        return {"type": "string", "format": "actor address", "examples": ["odeon:name/example"]}
 
     def __repr__(self) -> str:
         return f"Ref({self.global_name or self.address})"

@@ -6,7 +6,7 @@ import inspect
 import weakref
 from collections.abc import Callable
 from types import SimpleNamespace
-from typing import Any
+from typing import Any, cast
 
 from . import _annotations, _attributes, _hints, _native, _records
 from ._actor import Actor, allocate
@@ -23,6 +23,16 @@ class CopyContext:
 
     def __init__(self, system: object) -> None:
         self.system = system
+
+
+class TrialContext:
+    """Stands for `ctx` and for its system while a review tries an upgrade."""
+
+    _system = None
+
+    @property
+    def system(self) -> "TrialContext":
+        return self
 
 
 def declared_attributes(cls: type[Actor]) -> list[str]:
@@ -59,6 +69,7 @@ class State:
         self.name = cls.__name__ if attribute is None else f"{cls.__name__}.{attribute}"
         unsaved = {*declared, *assigned_attributes(cls)} - {*self.saved}
         self.has_unsaved_fields = bool(unsaved)
+        self._cls, self._defaults, self._known = cls, defaults(cls), {*declared, *unsaved}
         self._others = _attributes.ActorAttributes(cls, self.saved) if attribute is None else None
         _refuse_read_only(cls, self.saved)
         if self._others is not None:
@@ -103,6 +114,20 @@ class State:
             except TypeError as error:
                 raise TypeError(f"{self.name}: {error}") from None
             self._others.reset(actor)
+
+    def blank_for_trial(self) -> Actor:
+        actor: Any = allocate(self._cls)
+        actor.ctx = TrialContext()
+        self.assign(actor, {name: make() for name, make in self._defaults.items()})
+        return cast(Actor, actor)
+
+    def needs_start(self, actor: Actor, error: BaseException | None) -> bool:
+        """Returns whether a blank object has failed for lack of `__init__` or `ctx`. Without an error, a save has."""
+        if error is None:
+            return not all(hasattr(actor, name) for name in self.saved)
+        if not isinstance(error, AttributeError):
+            return False
+        return error.obj is actor.ctx or (error.obj is actor and error.name in self._known)
 
     def get(self, actor: Actor) -> object:
         return actor if self.attribute is None else getattr(actor, self.attribute)

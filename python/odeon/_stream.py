@@ -19,7 +19,7 @@ class StreamType:
         batch = Description("tuple", [Description("list", [item]), Description("bool")])
         self.native = _native.StreamType(_native.Codec(f"an item of {where}", item), _native.Codec(where, batch))
         self.description = converted(
-            Description("stream"),
+            Description("stream", [item]),
             _native.Ref,
             lambda source: source,
             lambda source: Stream(self.native.consume(source), raises),

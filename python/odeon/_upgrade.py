@@ -1,9 +1,8 @@
-"""Runs an `@odeon.upgrades` method, and then copies the fields that it has left alone."""
+"""Runs an `@odeon.upgrades` method, copies the fields that it has left alone, and refuses to lose any."""
 
 import copy
 import inspect
-import logging
-from collections.abc import Collection, Iterable, Iterator
+from collections.abc import Collection, Iterator
 from typing import TYPE_CHECKING, Any
 
 from . import _annotations, _hints, _models, _native
@@ -16,6 +15,8 @@ from ._table import Table
 
 if TYPE_CHECKING:
     from ._state import State
+
+_RESET = "gives it a default. Copy it from the earlier state"
 
 
 def field_of(record: Any, name: str) -> object:
@@ -122,7 +123,6 @@ class Upgrade:
         self._old_names = [label.name for label, _ in fields_of(earlier)]
         self._names = [label.name for label, _ in fields_of(state.description)]
         self._common = _common_fields(state.name, earlier, state.description)
-        self._warned = set[str]()
         # These are copied together, so that an object in two of them stays one object.
         self._copyable = [field for field in self._common if field.has_same_type]
         self._old_values = _native.Codec(state.name, Description("tuple", [one.old_type for one in self._copyable]))
@@ -146,26 +146,29 @@ class Upgrade:
         state, copies = self._state.get(actor), {}
         # An upgrade that does not touch the new state has not kept what it has read, unless that was empty.
         is_touched = {*used, *assigned} & {*self._names} or state is not initial
-        self._report_dropped(
-            actor, [name for name in self._old_names if name in read and (is_touched or _is_empty(old, name))]
-        )
+        kept = [name for name in self._old_names if name in read and (is_touched or _is_empty(old, name))]
+        losses = self._dropped(kept)
         for field, parts, default in before:
             stored, now = parts[field.path][0], field.encode(state)
-            is_default = now is not None and (now == default or (state is not initial and now == field.default))
             if now == stored:
                 continue
-            if field.name in assigned or not is_default:
-                if field.name in used and field.old_name not in read and stored != default:
-                    self._report_edited(actor, field)
-                elif state is not initial and field.is_computed and field.old_name not in read:
-                    self._report_reset(actor, [field])
-                elif field.parts and now is not None and field.old_name in read:
-                    self._report_reset(actor, field.reset_parts([state], parts))
-                continue
-            if field.has_same_type and field.old_name not in read:
+            is_default = now is not None and (now == default or (state is not initial and now == field.default))
+            # A copy of a state lacks the attributes that only `__init__` sets.
+            is_unset = now is None and state is actor and not hasattr(actor, field.name)
+            is_read = field.old_name in read
+            if field.name in assigned or not (is_default or is_unset):
+                if field.name in used and not is_read and stored != default:
+                    losses[field.path] = f"edits its default. Read `{field.old_name}` from the earlier state"
+                elif state is not initial and field.is_computed and not is_read:
+                    losses[field.path] = _RESET
+                elif field.parts and now is not None and is_read:
+                    losses |= {part.path: _RESET for part in field.reset_parts([state], parts)}
+            elif field.has_same_type and not is_read:
                 copies[field.name] = stored_copies[field.name]
-            else:
-                self._report(actor, field, field.old_name in read)
+            elif not is_unset:
+                cause = f"reads the earlier `{field.old_name}`" if is_read else "has it with another type"
+                losses[field.path] = f"{cause}, but leaves it at its default. Assign it in the upgrade"
+        self._refuse(losses, options_of(type(actor)).purge)
         self._state.assign(actor, copies if attribute is None else {attribute: _replaced(state, copies)})
 
     def _copies(self, actor: Actor, old: object) -> dict[str, object]:
@@ -173,42 +176,24 @@ class Upgrade:
         values = self._values.restore(snapshot, actor.ctx.system._system)
         return {field.name: value for field, value in zip(self._copyable, values, strict=True)}
 
-    def _warn(self, actor: Actor, losses: Iterable[tuple[str, str]]) -> None:
-        """Warns once of each field, except for a copy of a state, which is not saved."""
-        for field, text in losses if hasattr(actor.ctx, "_raw") else ():
-            if field not in self._warned:
-                self._warned.add(field)
-                logging.getLogger("odeon").warning("%s: %s: %s", actor.ctx._raw.label(), field, text)
-
     def _call(self, actor: Actor, old: object) -> None:
         result, state = self._method(actor, old), self._state.get(actor)
         if result is not state and isinstance(result, type(state)):
             raise TypeError(f"{self._method.__qualname__} returns a new state. Set the attributes of `self` instead")
 
-    def _report_dropped(self, actor: Actor, read: Collection[str]) -> None:
-        handled = {*read, *options_of(type(actor)).purge, *(field.old_name for field in self._common)}
-        text = f"the upgrade `{self._method.__name__}` does not use this earlier field, so the stored value is lost"
-        remedy = "Use it in the upgrade, declare a rename with `odeon.Was`, or name it in `purge`"
-        self._warn(
-            actor,
-            [(f"{self._state.name}.{name}", f"{text}. {remedy}") for name in self._old_names if name not in handled],
-        )
+    def _dropped(self, kept: Collection[str]) -> dict[str, str]:
+        handled = {*kept, *(field.old_name for field in self._common)}
+        text = "does not use this earlier field. Use it in the upgrade, or declare a rename with `odeon.Was`"
+        return {f"{self._state.name}.{name}": text for name in self._old_names if name not in handled}
 
-    def _report_edited(self, actor: Actor, field: _CommonField) -> None:
-        text = (
-            f"the upgrade `{self._method.__name__}` edits its default and not the stored value, which is lost. "
-            f"Read `{field.old_name}` from the earlier state"
-        )
-        self._warn(actor, [(field.path, text)])
-
-    def _report_reset(self, actor: Actor, fields: Iterable[_CommonField]) -> None:
-        text = f"the upgrade `{self._method.__name__}` gives it a default, so the stored value is lost"
-        self._warn(actor, [(field.path, f"{text}. Copy it from the earlier state") for field in fields])
-
-    def _report(self, actor: Actor, field: _CommonField, is_read: bool) -> None:
-        cause = f"reads the earlier `{field.old_name}`" if is_read else "has it with another type"
-        text = (
-            f"the upgrade `{self._method.__name__}` {cause}, but leaves it at its default, "
-            "so the stored value is lost. Assign it in the upgrade"
-        )
-        self._warn(actor, [(field.path, text)])
+    def _refuse(self, losses: dict[str, str], purged: Collection[str]) -> None:
+        """Raises an error with every loss that `purge` does not name. The keys begin with the state's name."""
+        fields = {path.removeprefix(f"{self._state.name}."): cause for path, cause in losses.items()}
+        texts = [
+            f"the stored value of `{field}` would be lost, because the upgrade `{self._method.__name__}` {cause}. "
+            f'If you no longer need the value, add `purge="{field}"`'
+            for field, cause in fields.items()
+            if field not in purged
+        ]
+        if texts:
+            raise ValueError(". Also, ".join(texts))

@@ -1,7 +1,9 @@
-"""Finishes a value that was read from JSON: it runs validators and `__post_init__`, and computes fresh defaults."""
+"""Finishes a value that was read from JSON: it runs `__post_init__`, and computes fresh defaults.
+
+It leaves pydantic's models alone, because `_model_json` has validated them.
+"""
 
 import json as json_module
-import sys
 from collections.abc import Callable
 from typing import Any
 
@@ -13,7 +15,7 @@ _Step = Callable[[Any, Any, str], Any]
 
 
 def is_needed(of: Description) -> bool:
-    return of.validate is not None or of.kind == "library" or any(map(is_needed, of.parts))
+    return of.json is None and (of.validate is not None or of.kind == "library" or any(map(is_needed, of.parts)))
 
 
 def validator(of: Description, name: str) -> Callable[[Any, bytes], Any]:
@@ -37,11 +39,8 @@ def _step(of: Description) -> _Step:
         return _record(of)
     parts = [*map(_step, of.parts)]
     functions: Any = of.objects
-    tags = _keys_of(of, of.discriminator) if of.discriminator else set()
 
     def step(value: Any, json: Any, path: str) -> Any:
-        if tags and isinstance(json, dict) and tags.isdisjoint(json):
-            raise _invalid(path, ValueError(f"missing field `{of.discriminator}`"))
         match of.kind:
             case "option" | "omittable":
                 return value if value is None or value is ABSENT else parts[0](value, json, path)
@@ -64,20 +63,13 @@ def _step(of: Description) -> _Step:
     return step
 
 
-def _keys_of(union: Description, field: str) -> set[str | None]:
-    """Returns the name and the aliases that a field has in the members of a union."""
-    if union.kind in ("option", "untagged"):
-        return {key for member in union.parts for key in _keys_of(member, field)}
-    return {key for label, _ in fields_of(union) if label.name == field for key in (field, label.alias)}
-
-
 def _record(of: Description) -> _Step:
     fields = [(label, _step(part)) for label, part in fields_of(of)]
 
     def step(value: Any, json: Any, path: str) -> Any:
         given = {}
         for label, part in fields:
-            keys = [key for key in (label.name, label.alias, *reversed(label.was)) if json is None or key in json]
+            keys = [key for key in (label.name, *reversed(label.was)) if json is None or key in json]
             if keys:
                 given[label.name] = part(getattr(value, label.name), _at(json, keys[0]), f"{path}.{label.name}")
         try:
@@ -96,7 +88,4 @@ def _assign(value: object, given: dict[str, Any], _: object) -> object:
 
 def _invalid(path: str, error: Any) -> Exception:
     text = f"{path}: {str(error) or type(error).__name__}"
-    if "pydantic_core" in sys.modules and isinstance(error, sys.modules["pydantic_core"].ValidationError):
-        # Its own text repeats the input, which may be a secret.
-        text = "; ".join(f"{'.'.join([path, *map(str, one['loc'])])}: {one['msg']}" for one in error.errors())
     return from_native(Decode.__name__.lower(), text, False, False, 422)

@@ -30,6 +30,12 @@ class Town:
 
 
 @dataclass(frozen=True)
+class Address:
+    city: str = ""
+    street: str = ""
+
+
+@dataclass(frozen=True)
 class Listed:
     limits: tuple[str, ...] = ("none", "none")
 
@@ -60,13 +66,17 @@ FIELDS = {
     "counted": {**CENTS, "notes": (u32, 0)},
     "city": {**CENTS, "home": (City, City())},
     "town": {**CENTS, "home": (Town, Town())},
+    "address": {**CENTS, "home": (Address, Address())},
+    "purging": {**CENTS, "home": (City, City())},
+    "thirds": {"thirds": (u32, 0)},
+    "omitting": {"euros": (u32, 0), **CENTS, "visits": (u32, 0)},
     "listed": {**CENTS, "card": (Listed, Listed())},
     "distinct": {**CENTS, "card": (Distinct, Distinct())},
     "restricted": {**CENTS, "card": (Parsed, Parsed())},
 }[VERSION]
 
 
-class Account(odeon.Actor, name="probe.account", durable="always"):
+class Account(odeon.Actor, name="probe.account", durable="always", purge=["home.street"] * (VERSION == "purging")):
     __annotations__ = {name: hint for name, (hint, _) in FIELDS.items()}
     vars().update({name: default for name, (_, default) in FIELDS.items()})
 
@@ -75,7 +85,14 @@ class Account(odeon.Actor, name="probe.account", durable="always"):
         setattr(self, field, getattr(self, field) + pay.cents)
         return getattr(self, field)
 
-    if VERSION == "euros":
+    if VERSION == "thirds":
+
+        @odeon.upgrades
+        def divide(self, old: First):
+            assert old.cents % 3 == 0, "`cents` cannot be divided"
+            self.thirds = old.cents // 3
+
+    if VERSION in ("euros", "omitting"):
 
         @odeon.upgrades
         def from_cents(self, old: First):

@@ -14,6 +14,14 @@ pytest_plugins = ["thespian_systems"]
 signal.signal(signal.SIGINT, signal.default_int_handler)
 
 
+@pytest.hookimpl(tryfirst=True)
+def pytest_collection_modifyitems(items):
+    """The tests of one file share a cluster, and all of Thespian's share its default port."""
+    for item in items:
+        group = "thespian" if item.path.stem.startswith("test_thespian") else item.path.stem
+        item.add_marker(pytest.mark.xdist_group(group))
+
+
 @pytest.fixture
 def system():
     """A placeholder, because the real one can only be created on the test's event loop."""

@@ -78,6 +78,12 @@ async def test_a_question_takes_effect_once_and_the_model_gets_the_history(model
         pytest.param([401], None, "401 Unauthorized", id="refused"),
         pytest.param([503] * 5, None, "503", id="down"),
         pytest.param([["😀" * 5000] * 9], "😀" * ANSWER_CHARS_MAX, "too long", id="endless"),
+        pytest.param([["Cut", {"delta": None, "finish_reason": "length"}]], "Cut", "limit", id="length"),
+        pytest.param([["Cut", {"finish_reason": "content_filter"}]], "Cut", "filter", id="filtered"),
+        pytest.param([[{"delta": {"refusal": "No."}}]], "", "refused: No.", id="refusal"),
+        pytest.param([[{"delta": None}, "Whole", {"finish_reason": "stop"}]], "Whole", None, id="null"),
+        pytest.param([(429, "3600")], None, "in 60 minutes", id="long delay"),
+        pytest.param([(429, "Fri, 01 Jan 2100 00:00:00 GMT")], None, "Try again in", id="date"),
     ],
 )
 async def test_every_turn_gets_an_outcome(model, answers, answer, error):
@@ -88,6 +94,21 @@ async def test_every_turn_gets_an_outcome(model, answers, answer, error):
         [turn] = (await client.get("turns")).json()
     assert (turn["answer"], len(model.prompts)) == (answer, len(answers))
     assert error in turn["error"] if error else turn["error"] is None
+
+
+async def test_the_next_attempt_waits_as_long_as_the_model_asks(model, monkeypatch):
+    delays = []
+
+    async def sleep(seconds):
+        delays.append((seconds, len(model.prompts)))
+
+    monkeypatch.setattr("model.asyncio", SimpleNamespace(sleep=sleep))
+    model.answers += [(429, "30"), ["Whole"]]
+    async with service() as (system, client):
+        await say(client, 0, "Hi")
+        await system.advance("1m")
+        assert (await client.get("turns")).json()[0]["answer"] == "Whole"
+    assert delays == [(30, 1)]
 
 
 def test_a_long_conversation_sends_only_its_latest_turns():

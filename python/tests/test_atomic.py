@@ -175,6 +175,16 @@ async def test_a_message_whose_state_cannot_be_saved_fails_and_is_undone(system,
     assert await bank.ask(BALANCES) == [100, 1]
 
 
+@pytest.mark.parametrize("cls", [Bank, Keeping])
+async def test_a_first_message_whose_state_cannot_be_saved_leaves_no_actor_and_no_key(system, cls):
+    grow = call(lambda bank: setattr(bank, "notes", ["x" * (2 << 20)]))
+    for key in (None, "k", "k"):
+        with pytest.raises(odeon.TooBig):
+            await system.named(cls, 1).ask(grow, idempotency_key=key)
+    await system.settle()
+    assert [key async for key in system.keys(cls)] == []
+
+
 async def test_a_task_whose_change_cannot_be_saved_restarts_its_actor(system, caplog):
     async def halve(bank):
         bank.b = 7

@@ -203,6 +203,8 @@ def test_processes_share_one_locked_folder_until_the_machine_restarts(space: Wor
         ({"app.py": RUN + inline("") + inline("")}, "more than one"),
         ({"requirements.txt": "My.Lib>=1", "pyproject.toml": "tool.uv.sources.my_lib.path = 'a'"}, "has a source"),
         ({"pyproject.toml": "project.dependencies = ['a']\ntool.poetry.dependencies.a.path = 'a'"}, "Export them"),
+        ({"pyproject.toml": "project.dependencies = ['a']", "poetry.lock": ""}, "poetry.lock, which is not read"),
+        ({"pyproject.toml": "project.dependencies = ['a']\n[[tool.poetry.source]]"}, "Export them"),
         ({"app.py": "", "pyproject.toml": "project.scripts.a = 'gone:main'"}, "is missing or excluded"),
         ({"app.py": "", "pyproject.toml": "project.scripts.a = 3"}, "is not an entry point"),
         ({"app.py": "", "pyproject.toml": "project.scripts = { a = 'app:a', b = 'app:b' }"}, "several entry points"),
@@ -225,6 +227,15 @@ def test_a_missing_script_a_cycle_of_links_and_a_huge_file_are_refused(space: Wo
     assert not space.output.exists()
     (space.app / "up").symlink_to("..")
     assert "links to a folder that contains it" in space.attempt(".").stderr
+
+
+def test_a_link_brings_no_hidden_or_ignored_file_into_the_bundle(space: Workspace) -> None:
+    write(space.app, {"app.py": RUN, ".gitignore": "keys\n", "keys/api": "", ".env": "", "notes": ""})
+    subprocess.run(["git", "init", "--quiet", space.app], check=True)
+    for link, target in {"key": "keys/api", "variables": ".env", "text": "notes"}.items():
+        (space.app / link).symlink_to(target)
+    left_out = space.attempt(".").stderr
+    assert "key (it links to" in left_out and "variables (it links to" in left_out and "text (" not in left_out
 
 
 def test_a_failed_write_names_the_bundle(space: Workspace) -> None:
@@ -328,10 +339,31 @@ def test_the_metadata_of_a_script_replaces_that_of_its_folder(space: Workspace) 
     assert "helper.py" in space.names("site/")
 
 
-def test_the_lock_file_of_another_tool_gets_a_warning(space: Workspace) -> None:
-    write(space.app, {"app.py": RUN, "poetry.lock": ""})
-    built = space.attempt(".")
-    assert built.returncode == 0 and "warning: poetry.lock is not used" in built.stderr
+@pytest.mark.parametrize("place", ["my app/uv.toml", "uv.toml", "pyproject.toml"])
+@pytest.mark.parametrize("is_inline", [False, True])
+def test_the_index_of_uv_is_used_for_a_script(space: Workspace, place: str, is_inline: bool) -> None:
+    space.publish("helper")
+    private = (space.root / place).with_name("private")
+    private.mkdir()
+    shutil.move(space.root / "helper-1-py3-none-any.whl", private)
+    space.publish("helper", version=2)
+    write(
+        space.root, {place: "[tool.uv]\n" * (place == "pyproject.toml") + "no-index = true\nfind-links = ['private']"}
+    )
+    script = {"app.py": inline("dependencies = ['helper']")}
+    write(space.app, script if is_inline else {"app.py": "", "requirements.txt": "helper"})
+    space.build("app.py")
+    assert space.names("site/helper-1.dist-info/")
+
+
+def test_a_subprocess_of_the_interpreter_imports_what_the_program_does(space: Workspace) -> None:
+    space.publish("helper", folder="vendored/")
+    script = "import subprocess, sys; subprocess.run([sys.executable, '-I', '-m', 'tool'], cwd='/')"
+    tool = "import helper, odeon, pytest; print(helper.BUNDLED, odeon.BUNDLED)"
+    write(space.app, {"app.py": RUN + script, "tool.py": tool, "requirements.txt": "helper"})
+    space.build(".")
+    folder = str(space.root / "unpacked" / "hash")
+    assert [space.run(), space.run(ODEON_UNPACK_DIR=folder), space.run(ODEON_UNPACK_DIR=folder)] == ["True True"] * 3
 
 
 def test_a_project_from_uv_init_is_bundled_unedited_with_its_locked_versions(space: Workspace) -> None:
@@ -373,12 +405,34 @@ def test_a_package_starts_without_a_shim(space: Workspace, root: str, settings: 
     assert space.run() == f"{name} shop"
 
 
-@pytest.mark.parametrize("is_repository", [False, True])
-def test_the_bundled_files_that_git_ignores_are_listed(space: Workspace, is_repository: bool) -> None:
-    files = ["secrets.toml", "left.pem", ".env", "conf/key.pem", "conf/public", *(f"data/{n}" for n in range(30))]
-    settings = {".gitignore": "secrets.toml\n*.pem\n.env\ndata", "pyproject.toml": "tool.odeon.exclude = ['left.pem']"}
-    write(space.app, {"app.py": RUN} | settings | dict.fromkeys(files, ""))
-    if is_repository:
-        subprocess.run(["git", "init", "--quiet"], cwd=space.app, check=True)
-    assert space.attempt(".").stderr.splitlines()[1:-1] == ["  - data/", "  - secrets.toml", "  - conf/key.pem"]
+@pytest.mark.parametrize("repository", [None, "my app", ".", "my app/conf"])
+@pytest.mark.parametrize("parent_ignores", ["", "my app"])
+def test_ignored_files_are_left_out_unless_they_are_included(space: Workspace, repository, parent_ignores) -> None:
+    files = ["secrets.toml", ".env", "conf/key.pem", "conf/public", *(f"data/{n}" for n in range(30))]
+    rules = {".gitignore": "secrets.toml\ndata", "conf/.gitignore": "*.pem", "../.gitignore": parent_ignores}
+    write(space.app, {"app.py": RUN} | rules | dict.fromkeys(files, ""))
+    if repository:
+        subprocess.run(["git", "init", "--quiet"], cwd=space.root / repository, check=True)
+    listed = space.attempt(".").stderr.splitlines()[1:-1]
+    assert listed == [f"  - {name} (Git ignores it)" for name in ("data", "secrets.toml", "conf/key.pem")]
+    assert space.names("app/") == {"app.py", "conf/public"}
+    write(space.app, {"pyproject.toml": "tool.odeon.include = ['data/2?', 'conf', '*env']"})
+    space.build(".")
+    included = {"pyproject.toml", "conf/key.pem", *(f"data/{n}" for n in range(20, 30))}
+    assert space.names("app/") == {"app.py", "conf/public"} | included
     assert space.attempt("app.py").stderr == ""
+
+
+def test_the_secrets_of_odeon_are_left_out_unless_they_are_included_by_name(space: Workspace) -> None:
+    root = Path(__file__).parents[2]
+    for name, source in {"a": "tests/data/4/backup", "b": "tests/data/4/export.jsonl"}.items():
+        shutil.copy(root / source, space.app / name)
+    shutil.copy(root / "crates/transport/golden/secret-voter.txt", space.app / "odeon.secret")
+    shutil.copytree(root / "tests/data/4/h1", space.app / "c")
+    shutil.copytree(root / "tests/data/4/club-states", space.app / "d")
+    secrets = {"http-token": "0" * 64 + "\n", "e.toml": f"token = 'odeon1-member-{'a' * 52}'"}
+    secrets |= {"f.toml": "state = 'postgres://me:hush@db/states'"}
+    harmless = {"app.py": RUN, "sum": "0" * 64, "form.json": '{"fields":[]}', "readme": "odeon1-voter-..."}
+    write(space.app, secrets | harmless | {"pyproject.toml": "tool.odeon.include = ['*', 'b']"})
+    assert "odeon.secret (it has a secret)" in space.attempt(".").stderr
+    assert space.names("app/") == {*harmless, "pyproject.toml", "b"}

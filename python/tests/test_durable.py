@@ -121,7 +121,9 @@ class Upgraded(Incompatible, name="test.account"):
         self.cents = f"{old.cents} cents"
 
 
-async def test_other_versions_read_a_state_or_refuse_it(tmp_path):
+async def test_other_versions_read_a_state_or_refuse_it(tmp_path, monkeypatch):
+    monkeypatch.setenv("ODEON_ALLOW_DATA_LOSS", "1")  # The review would take `extra` and `currency` for a rename.
+
     async def run(version, script):
         async with odeon.local(states=tmp_path) as system:
             return await system.named(version, 1).ask(call(script))

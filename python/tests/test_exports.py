@@ -3,6 +3,8 @@
 import json
 import sys
 from dataclasses import dataclass, field
+from datetime import date
+from decimal import Decimal
 from typing import Annotated
 
 import pytest
@@ -56,6 +58,22 @@ class Document(odeon.Actor, name="py.document", durable="always"):
         return self.price.cents
 
 
+class Calendar(odeon.Actor, name="py.calendar", durable=True):
+    days: odeon.Table[int, date] = odeon.Table()
+
+    def get(self, _: Get):
+        self.days.insert(0, date(2024, 3, 4))
+        return ""
+
+
+class Invoice(odeon.Actor, name="py.invoice", durable=True):
+    day: date = date(2024, 3, 4)
+    price: Decimal = Decimal("9.90")
+
+    def get(self, _: Get):
+        return f"{self.day} {self.price}"
+
+
 @pytest.fixture(scope="module")
 def cluster():
     with dev_cluster(f"{sys.executable} {__file__}") as cluster:
@@ -98,8 +116,41 @@ def test_an_import_keeps_the_objects_unless_their_values_are_edited(cluster, tmp
     line["fields"]["body"] = [[[1]], [[3]]]
     assert import_as(cluster, "shared-edited", line, tmp_path).ask(Append()) == "[[(1,), 2], [(3,)]]"
     line["shapes"]["#objects"]["body"] = "ff"
-    with pytest.raises(odeon.StartFailed, match="without the entry `#objects`"):
-        import_as(cluster, "shared-damaged", line, tmp_path).ask(Append())
+    with pytest.raises(AssertionError, match="without the entry `#objects`"):
+        import_as(cluster, "shared-damaged", line, tmp_path)
+
+
+@pytest.mark.parametrize(("field", "text"), [("day", "04.03.2024"), ("price", "9,90")])
+def test_an_import_that_the_worker_cannot_load_replaces_nothing(cluster, tmp_path, field, text):
+    invoice = cluster.system.named(Invoice, field).blocking
+    before = invoice.ask(Get())
+    lines = map(json.loads, cluster.run("state", "export", "-").stdout.splitlines())
+    good = next(line for line in lines if line.get("name") == f"py.invoice/{field}")
+    bad = good | {"fields": good["fields"] | {field: text}}
+    (tmp_path / "export").write_text(f"{json.dumps(good | {'name': 'py.invoice/new'})}\n{json.dumps(bad)}")
+    refused = cluster.run("state", "import", "--partial", "--replace", tmp_path / "export")
+    assert refused.returncode != 0 and "line 2" in refused.stderr and field in refused.stderr.split(":", 4)[-1]
+    assert invoice.ask(Get()) == before and cluster.run("state", "show", "py.invoice/new").returncode == 4
+
+
+def test_an_import_refuses_a_nested_field_that_it_would_drop(cluster, tmp_path):
+    cluster.system.named(Document, "nested").blocking.ask(Put("1"))
+    line = exported(cluster, "nested")
+    line["fields"]["cost"]["tax"] = 1
+    with pytest.raises(AssertionError, match="has no field `tax`"):
+        import_as(cluster, "nested-edited", line, tmp_path)
+
+
+def test_an_import_with_a_row_that_the_worker_cannot_read_replaces_nothing(tmp_path):
+    with dev_cluster(f"{sys.executable} {__file__}") as cluster:
+        cluster.system.named(Calendar, "a").blocking.ask(Get())
+        state, row, _ = map(json.loads, cluster.run("state", "export", "-").stdout.splitlines())
+        (tmp_path / "export").write_text(f"{json.dumps(state)}\n{json.dumps(row | {'value': '04.03.2024'})}")
+        refused = cluster.run("state", "import", "--partial", "--replace", tmp_path / "export")
+        assert refused.returncode != 0 and "line 2" in refused.stderr and "is not a date" in refused.stderr
+        assert cluster.odeon("state", "rows", "py.calendar/a")["rows"] == [{"key": 0, "value": "2024-03-04"}]
+        (tmp_path / "export").write_text(json.dumps(state))
+        assert "only the rows" in cluster.run("state", "import", "--partial", "--replace", tmp_path / "export").stderr
 
 
 def test_every_line_of_an_export_without_a_count_is_a_state(cluster, tmp_path):
@@ -135,4 +186,4 @@ async def test_the_empty_key_is_listed(cluster):
 
 
 if __name__ == "__main__":
-    odeon.run(Document, processes=1)
+    odeon.run(Calendar, Document, Invoice, processes=1)

@@ -27,6 +27,7 @@ class Total(odeon.Actor, name="first.total", durable=True):
 @pytest.fixture(scope="module")
 def cluster():
     with dev_cluster(f"{sys.executable} {__file__}") as cluster:
+        assert cluster.odeon("ask", "first.total/used", "Add", '{"by": 1}') == 1
         yield cluster
 
 
@@ -41,11 +42,25 @@ def until_only(cluster, names):
 
 
 def test_a_refused_or_failed_first_message_leaves_no_name_and_no_state(cluster):
-    assert cluster.odeon("ask", "first.total/used", "Add", '{"by": 1}') == 1
     for key in ("used", "new"):
         for message, body in [("Add", '{"by": "many"}'), ("Add", '{"by": -5}'), ("Unknown", "{}")]:
             assert cluster.run("ask", f"first.total/{key}", message, body).returncode != 0
             until_only(cluster, ["first.total/used"])
+
+
+async def test_the_key_of_a_failed_first_message_is_stored_without_an_actor(cluster):
+    total = cluster.system.named(Total, "keyed")
+    with pytest.raises(odeon.Handler, match="negative"):
+        await total.ask(Add(-1), idempotency_key="k")
+    assert "keyed" not in [key async for key in cluster.system.keys(Total)]
+    assert "keyed" not in [key async for key, _ in cluster.system.states(Total)]
+    until_only(cluster, ["first.total/used"])
+    with pytest.raises(odeon.NoSuchActor):
+        await cluster.system.existing(Total, "keyed").ask(Add(1))
+    assert await total.ask(Add(5)) == 5
+    with pytest.raises(odeon.Handler, match="negative"):
+        await total.ask(Add(-1), idempotency_key="k")
+    assert await cluster.system.delete(total)
 
 
 async def test_the_message_after_a_failed_first_one_creates_the_actor(cluster):

@@ -1,11 +1,12 @@
 """pydantic, numpy and the hints of the standard library that have no direct equivalent in Rust."""
 
+import array
 import asyncio
 import enum
 import math
 import subprocess
 import sys
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from datetime import datetime, time
 from ipaddress import IPv4Address
@@ -48,6 +49,11 @@ class Size(enum.Enum):
     Small = "s"
 
 
+class Right(enum.IntFlag):
+    Read = 1
+    Write = 2
+
+
 class Cat(BaseModel):
     name: str
 
@@ -83,6 +89,9 @@ VALUES = [
     (list[float | int | str | bool | None], [1, 1.0, 2**62 + 1, "1", True, None, math.inf]),
     (Literal["auto"] | list[int], "auto"),
     (Literal[1, 2], 2),
+    (list[Literal["auto"] | str | None], ["auto", "other", None]),
+    (Iterable[int], [1]),
+    (list[Right], [Right(0), Right.Read, Right.Read | Right.Write]),
     (Page[Page[int]], Page([Page([1])])),
     (Pairs[str], Pairs([("a", 1)], "a")),
     (odeon.ZonedDateTime, datetime(2026, 10, 25, 2, 30, fold=1, tzinfo=BERLIN)),
@@ -163,7 +172,7 @@ class Span:
     ("hint", "json", "text"),
     [
         (dict[str, list[Span | None]], '{"a": [null, {"low": 2, "high": 1}]}', r"\['a'\]\[1\]: it is empty"),
-        (Page[Line | int], '{"items": [{"item": "a", "quantity": 0}]}', r"items\[0\]\.quantity: Input should be"),
+        (Page[Line | int], '{"items": [{"item": "a", "quantity": 0}]}', r"`items`.*Line\.quantity: Input should be"),
         (Age, '{"years": -1}', r"Age\.years: Input should be"),
         (Literal[1, 2], "3", "3 is not one of"),
         (odeon.ZonedDateTime, '"2020-01-01T00:00[Mars]"', "'Mars' is unknown"),
@@ -179,6 +188,7 @@ def test_invalid_json_is_refused_with_its_path(hint, json, text):
     [
         (Cat, Dog(name="a", tricks=1)),
         (int | str, 1.5),
+        (Iterable[int], iter([1])),
         (NDArray[numpy.float32], numpy.zeros(1)),
         (numpy.ndarray, numpy.array([{}])),
         (numpy.ndarray, numpy.ma.array([1], mask=[1])),
@@ -187,6 +197,17 @@ def test_invalid_json_is_refused_with_its_path(hint, json, text):
 def test_a_value_that_would_change_is_refused(hint, value):
     with pytest.raises(TypeError, match=r"expected|cannot be sent"):
         odeon.to_json(value, hint)
+
+
+def test_an_array_of_long_long_is_one_of_int64():
+    codec = _hints.codec(NDArray[numpy.int64], "test")
+    assert codec.encode(numpy.asarray(array.array("q", [1, 2]))) == codec.encode(numpy.array([1, 2], numpy.int64))
+
+
+def test_a_flag_with_a_bit_that_has_no_name_is_refused():
+    assert odeon.to_json(Right(3)) == b'["Read","Write"]'
+    with pytest.raises(ValueError, match="a bit without a member"):
+        odeon.to_json(Right(5))
 
 
 @pytest.mark.parametrize(("key", "text"), [(-7, "-7"), (1e-9, "1e-09"), (True, "true"), (None, "null")])
@@ -236,7 +257,7 @@ async def test_a_model_as_the_state_is_undone_renamed_and_upgraded(tmp_path):
             self.data.balance += 50
             return str(self.data.model_dump(exclude_unset=True))
 
-    class V3(V1, name="account"):
+    class V3(V1, name="account", purge="tags"):
         data: Third = Third()
 
         @odeon.upgrades
@@ -274,8 +295,8 @@ class Payment(BaseModel):
 def test_json_takes_aliases_needs_a_discriminator_and_shows_no_secrets():
     json = '{"by": {"kind": "card", "firstName": "a", "size": "s", "pin": "1", "hash": "2"}}'
     assert (payment := odeon.from_json(Payment, json, strict=True)) == Payment.model_validate_json(json)
-    assert odeon.to_json(payment.by) == b'{"kind":"card","first_name":"a","size":"Small","pin":"**********"}'
-    with pytest.raises(odeon.Decode, match=r"Payment\.by: missing field `kind`"):
+    assert odeon.to_json(payment.by) == b'{"kind":"card","first_name":"a","size":"s","pin":"**********"}'
+    with pytest.raises(odeon.Decode, match=r"Payment\.by: Unable to extract tag"):
         odeon.from_json(Payment, '{"by": {}}')
 
 

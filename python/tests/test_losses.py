@@ -103,10 +103,10 @@ def store(value, name="item"):
     return call(lambda actor: setattr(actor, name, value))
 
 
-async def reloaded(system, actor):
+async def reloaded(system, actor, timeout=None):
     found = []
     await system.crash(actor)
-    await actor.ask(call(lambda actor: found.append(actor.item)))
+    await actor.ask(call(lambda actor: found.append(actor.item)), timeout)
     return found[0]
 
 
@@ -260,7 +260,9 @@ class Upgraded(Till, name="till"):
         self.total = 7
 
 
-async def test_other_versions_keep_the_objects(tmp_path):
+async def test_other_versions_keep_the_objects(tmp_path, monkeypatch):
+    monkeypatch.setenv("ODEON_ALLOW_DATA_LOSS", "1")  # The review would take `opened` and `tips` for a rename.
+
     async def run(version, script):
         async with odeon.local(states=tmp_path) as system:
             return await system.named(version, 1).ask(call(script))
@@ -281,8 +283,9 @@ async def test_an_upgrade_keeps_one_object_in_two_fields(tmp_path):
 async def test_many_zoned_times_take_no_more_room(system):
     actor = system.named(shop_with(list[datetime], []), 1)
     times = [datetime(2020, 1, 1, tzinfo=BERLIN)] * 150_000
-    await actor.ask(store(times))
-    assert (await reloaded(system, actor))[-1].tzinfo is BERLIN
+    # The unoptimized extension needs seconds for them, and other tests run at the same time.
+    await actor.ask(store(times), timeout="60s")
+    assert (await reloaded(system, actor, timeout="60s"))[-1].tzinfo is BERLIN
 
 
 @pytest.mark.parametrize(

@@ -6,6 +6,7 @@ import shutil
 import subprocess
 import sys
 import tempfile
+import time
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import NamedTuple
@@ -16,41 +17,44 @@ from hosts import BIN, ENVIRONMENT, TESTS, running, until
 
 # The new code runs and has the value.
 KEEPS = "keeps"
-# The same, and the operator is told of the field.
-REPORTS = "reports"
 # The new code does not run. The operator is told of the field, and the old code still has the value.
 REFUSES = "refuses"
-# The new code runs, but not this actor. The operator is told of the field, and the old code still has the value.
-HOLDS = "holds"
 
 
 class Change(NamedTuple):
     old: str
     new: str
     field: str
-    in_deploy: str
-    in_rollback: str
-    at_start: str
+    verdict: str
     paid: int = 500
     converted: int | None = None
 
 
 CHANGES = {
-    "added": Change("first", "visits", "visits", REPORTS, REPORTS, KEEPS),
-    "removed": Change("visits", "first", "visits", REPORTS, REPORTS, REPORTS),
-    "widened": Change("first", "wide", "cents", REPORTS, REPORTS, KEEPS),
-    "narrowed": Change("wide", "first", "cents", REPORTS, REPORTS, KEEPS),
-    "narrowed too far": Change("wide", "first", "cents", REFUSES, REFUSES, HOLDS, paid=2**40),
-    "unused variant removed": Change("more_kinds", "kind", "kind.Business", REPORTS, REPORTS, KEEPS),
-    "renamed with was": Change("first", "declared", "cents", REPORTS, REPORTS, KEEPS),
-    "renamed": Change("first", "renamed", "cents", REFUSES, REFUSES, REFUSES),
-    "renamed in a struct": Change("city", "town", "home.city", REFUSES, REFUSES, REFUSES),
-    "replaced by another type": Change("notes", "visits", "notes", REFUSES, REPORTS, REPORTS),
-    "retyped": Change("notes", "counted", "notes", REFUSES, REFUSES, HOLDS),
-    "list with duplicates to set": Change("listed", "distinct", "card.limits", REFUSES, REFUSES, REPORTS),
-    "values restricted": Change("listed", "restricted", "card.limits", REFUSES, REFUSES, HOLDS),
-    "converted": Change("first", "euros", "cents", KEEPS, KEEPS, KEEPS, converted=5),
+    "added": Change("first", "visits", "visits", KEEPS),
+    "removed": Change("visits", "first", "visits", KEEPS),
+    "widened": Change("first", "wide", "cents", KEEPS),
+    "narrowed": Change("wide", "first", "cents", KEEPS),
+    "narrowed too far": Change("wide", "first", "cents", REFUSES, paid=2**40),
+    "unused variant removed": Change("more_kinds", "kind", "kind.Business", KEEPS),
+    "renamed with was": Change("first", "declared", "cents", KEEPS),
+    "renamed": Change("first", "renamed", "cents", REFUSES),
+    "renamed in a struct": Change("city", "town", "home.city", REFUSES),
+    "removed in a struct": Change("address", "city", "home.street", REFUSES),
+    "purged in a struct": Change("address", "purging", "home.street", KEEPS),
+    "replaced by another type": Change("notes", "visits", "notes", REFUSES),
+    "retyped": Change("notes", "counted", "notes", REFUSES),
+    "list with duplicates to set": Change("listed", "distinct", "card.limits", REFUSES),
+    "values restricted": Change("listed", "restricted", "card.limits", REFUSES),
+    "converted": Change("first", "euros", "cents", KEEPS, converted=5),
+    "conversion fails": Change("first", "thirds", "cents", REFUSES, converted=0),
+    "conversion omits a field": Change("visits", "omitting", "visits", REFUSES, converted=0),
 }
+
+
+# The places outside the fields of a state. Nothing stores the last two, so they cross only while both builds run.
+STORED_PLACES = ["row", "arguments", "message", "reply"]
+LIVE_PLACES = ["item", "topic"]
 
 
 def run(*command, **variables):
@@ -63,21 +67,19 @@ def balance_in(done):
 
 def judge(change, is_accepted, told, balance, old_balance):
     """Returns the outcome of a cell. It fails if the value was lost, or withheld without naming the field."""
-    is_named = f"`{change.field}`" in told
-    if is_accepted and balance is not None:
+    if is_accepted:
         assert balance == (change.converted or change.paid), (change, told)
-        return REPORTS if is_named else KEEPS
-    assert is_named and balance in (None, change.paid) and old_balance() == change.paid, (change, told)
-    return HOLDS if is_accepted else REFUSES
+        return KEEPS
+    assert f"`{change.field}`" in told, (change, told)
+    assert balance in (None, change.paid) and old_balance() == change.paid, (change, told)
+    return REFUSES
 
 
 class Host:
-    def __init__(self, folder, language):
+    def __init__(self, folder, language, script="accounts.py"):
         self.data = f"{folder}/data"
         is_rust = language == "rust"
-        self.program = (
-            str(BIN / "probe") if is_rust else shutil.copy(TESTS / "accounts.py", tempfile.mkdtemp(dir=folder))
-        )
+        self.program = str(BIN / "probe") if is_rust else shutil.copy(TESTS / script, tempfile.mkdtemp(dir=folder))
         self.command = [self.program] if is_rust else [sys.executable, self.program]
         self.python = "off" if is_rust else sys.executable
 
@@ -107,7 +109,7 @@ class Host:
 def roll_out(host, change, command):
     first = host.deploy(change.old, "--force")
     assert first.returncode == 0 and host.pay(change.paid) == change.paid, first
-    done = command(*(["--no-way-back"] if change.converted else []))
+    done = command(*(["--no-way-back"] if change.converted is not None else []))
     assert ("odeon.Was(" if host.python == "off" else "#[data(was") not in done.stdout + done.stderr
     return judge(change, done.returncode == 0, done.stdout + done.stderr, host.pay(), host.pay)
 
@@ -134,6 +136,13 @@ def worker(host, change):
     return judge(change, is_ready, told, balance, pay_old)
 
 
+def worker_beside(host, change):
+    with host.agent(change.old):
+        assert host.pay(change.paid) == change.paid
+        done = host.odeon("run", *host.command, "account", change.new)
+        return judge(change, done.returncode == 0, done.stderr, host.pay(), host.pay)
+
+
 def standalone(host, change):
     def pay(version, cents=0, **variables):
         return run(*host.command, "account", version, str(cents), ODEON_DATA=host.data, **variables)
@@ -142,21 +151,18 @@ def standalone(host, change):
     done = pay(change.new)
     is_accepted = "ODEON_ALLOW_DATA_LOSS=1" not in done.stderr
     outcome = judge(change, is_accepted, done.stderr, balance_in(done), lambda: balance_in(pay(change.old)))
-    if outcome == REFUSES:
-        assert ("#[data(was" if host.python == "off" else "odeon.Was(") in done.stderr
+    assert ("odeon.Was(" if host.python == "off" else "#[data(was") not in done.stderr
+    if change is CHANGES["renamed"]:
         assert f"`{change.field}`" in pay(change.new, ODEON_ALLOW_DATA_LOSS="1").stderr
         assert pay(change.new).returncode == 0, "the folder remembers the decision"
         assert balance_in(pay(change.old)) == change.paid
     return outcome
 
 
-@pytest.mark.parametrize("rows", [list(CHANGES)[:8], list(CHANGES)[8:]], ids=["first_rows", "last_rows"])
+@pytest.mark.parametrize("rows", [list(CHANGES)[:9], list(CHANGES)[9:]], ids=["first_rows", "last_rows"])
 @pytest.mark.parametrize("language", ["rust", "python"])
-@pytest.mark.parametrize(
-    ("arrive", "column"),
-    [(deploy, "in_deploy"), (rollback, "in_rollback"), (worker, "at_start"), (standalone, "at_start")],
-)
-def test_new_code_keeps_the_value_or_is_refused_or_names_the_field(arrive, column, language, rows):
+@pytest.mark.parametrize("arrive", [deploy, pytest.param(rollback, marks=pytest.mark.long), worker, standalone])
+def test_new_code_keeps_the_value_or_is_refused_however_it_arrives(arrive, language, rows):
     def outcome(name):
         with tempfile.TemporaryDirectory() as folder:
             return arrive(Host(folder, language), CHANGES[name])
@@ -164,15 +170,63 @@ def test_new_code_keeps_the_value_or_is_refused_or_names_the_field(arrive, colum
     # The cells mostly wait for their processes.
     with ThreadPoolExecutor(4) as pool:
         found = dict(zip(rows, pool.map(outcome, rows), strict=True))
-    assert found == {name: getattr(CHANGES[name], column) for name in rows}
+    assert found == {name: CHANGES[name].verdict for name in rows}
 
 
-def test_a_standalone_program_reports_a_renamed_type_and_fails_if_its_final_save_fails(tmp_path):
+@pytest.mark.parametrize(
+    "arrive", [deploy, pytest.param(rollback, marks=pytest.mark.long), worker, worker_beside, standalone]
+)
+def test_a_renamed_field_is_kept_or_refused_wherever_it_crosses_between_builds(arrive):
+    def outcome(change):
+        with tempfile.TemporaryDirectory() as folder:
+            return arrive(Host(folder, "python", "crossings.py"), change)
+
+    places = STORED_PLACES + LIVE_PLACES * (arrive not in (worker, standalone))
+    paths = {"row": "rows.cents", "message": "amount.cents", "topic": "amount.cents"}
+    changes = [
+        Change(f"{place}-first", f"{place}-{version}", paths.get(place, "cents"), verdict)
+        for place in places
+        for version, verdict in [("renamed", REFUSES), ("declared", KEEPS)]
+    ]
+    with ThreadPoolExecutor(4) as pool:
+        assert [*pool.map(outcome, changes)] == [change.verdict for change in changes]
+
+
+def test_the_plan_tries_an_upgrade_on_every_stored_state_and_saves_none():
+    with tempfile.TemporaryDirectory() as folder, (host := Host(folder, "python")).agent("first"):
+        for key, cents in {"ann": 300, "bob": 301, "eve": 303}.items():
+            host.odeon("ask", f"probe.account/{key}", "Pay", json.dumps({"cents": cents}))
+        refused = host.deploy("thirds", "--no-way-back")
+        example = "For example, {cents: 300} of probe.account/ann becomes {thirds: 100}"
+        assert f"converted 2 stored states. {example}" in refused.stdout
+        assert refused.returncode == 1 and "divided. This affects probe.account/bob." in refused.stderr
+        assert json.loads(host.odeon("state", "show", "probe.account/ann").stdout) == {"cents": 300}
+
+
+@pytest.mark.long
+def test_the_plan_finds_the_one_of_100_000_states_whose_upgrade_fails(tmp_path):
+    with tempfile.TemporaryDirectory() as folder, (host := Host(folder, "python")).agent("first"):
+        host.pay(300)
+        host.odeon("state", "export", "--no-count", tmp_path / "ann")
+        ann = (tmp_path / "ann").read_text()
+        lines = [ann.replace("account/ann", f"account/{key}") for key in range(1, 100_000)]
+        lines[77_776] = lines[77_776].replace('"cents":300', '"cents":301')
+        (tmp_path / "all").write_text("".join(lines))
+        imported = host.odeon("state", "import", tmp_path / "all")
+        assert imported.returncode == 0, imported
+        began = time.monotonic()
+        refused = host.deploy("thirds", "--no-way-back", "--dry-run")
+        print(f"the dry run over 100,000 states took {time.monotonic() - began:.1f} s")
+        assert "converted 99999 stored states" in refused.stdout
+        assert refused.returncode == 1 and "divided. This affects probe.account/77777." in refused.stderr
+
+
+def test_a_standalone_program_refuses_a_renamed_or_volatile_type_and_fails_if_its_final_save_fails(tmp_path):
     program = """
 import odeon, sys
 class Fill(odeon.Message[None]):
     size: int
-class Box(odeon.Actor, name=sys.argv[1], durable=True):
+class Box(odeon.Actor, name=sys.argv[1], durable=sys.argv[2] != "0"):
     text: str = ""
     def fill(self, fill: Fill):
         self.text = "x" * fill.size
@@ -181,12 +235,13 @@ async def serve(system):
 odeon.run(Box, serve=serve)
 """
     (tmp_path / "box.py").write_text(program)
-    first, renamed, too_large = (
+    first, renamed, volatile, too_large = (
         run(sys.executable, tmp_path / "box.py", *arguments, ODEON_DATA=str(tmp_path / "data"))
-        for arguments in [("box", "1"), ("crate", "1"), ("crate", "2000000")]
+        for arguments in [("box", "1"), ("crate", "1"), ("box", "0"), ("box", "2000000")]
     )
-    assert (first.returncode, renamed.returncode) == (0, 0) and "stored actor box/a" in renamed.stderr, renamed
-    assert too_large.returncode == 1 and "crate/a" in too_large.stderr.splitlines()[-1], too_large
+    assert (first.returncode, renamed.returncode) == (0, 1) and 'was = "box"' in renamed.stderr, renamed
+    assert volatile.returncode == 1 and "not durable any more" in volatile.stderr, volatile
+    assert too_large.returncode == 1 and "box/a" in too_large.stderr.splitlines()[-1], too_large
 
 
 # The first version makes a delivery that has to wait, because its receiver cannot start.

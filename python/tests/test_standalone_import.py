@@ -66,6 +66,11 @@ def test_an_agent_refuses_the_folder_and_names_the_command_that_imports_it(tmp_p
     assert pay_standalone(tmp_path) == 15
 
 
+def stored_workflow(cluster, name):
+    lines = map(json.loads, cluster.run("state", "export", "-").stdout.splitlines())
+    return next(line["shapes"]["#workflow"] for line in lines if line.get("name") == name and "shapes" in line)
+
+
 def test_the_folder_of_a_killed_program_arrives_with_its_tables_and_its_unfinished_work(tmp_path, monkeypatch):
     monkeypatch.syspath_prepend(CLUB.parent)
     club = importlib.import_module("club")
@@ -74,12 +79,14 @@ def test_the_folder_of_a_killed_program_arrives_with_its_tables_and_its_unfinish
         assert cluster.odeon("state", "import", tmp_path) == {"states": club.MEMBERS}
         cluster.odeon("run", sys.executable, "--", CLUB)
         until(lambda: "club.member" in cluster.run("types").stdout)
-        first, office, last = (cluster.system.named(club.Member, key).blocking for key in ("0", "office", "7"))
+        first, last = (cluster.system.existing(club.Member, key).blocking for key in ("0", "7"))
+        office = cluster.system.named(club.Member, "office").blocking
         # Nothing has asked the first member yet, so the cluster has woken it for its delivery.
         until(lambda: office.ask(club.Notes()) == ["joined"])
         until(lambda: first.ask(club.Notes()) == ["paid 500", "reminded", "tick"])
         assert first.ask(club.Rows()) == [(number, f"{number:050}") for number in range(club.ROWS)]
-        assert first.ask(club.Visit(), idempotency_key="once") == 1
+        # The key is more than a day old, so a repeat would run again.
+        assert b"\x04once".hex() in stored_workflow(cluster, "club.member/0")
         assert [first.ask(club.Visit()), last.ask(club.Visit())] == [5, 4]
         assert "late" in cluster.run("reminders").stdout
     assert (states / ".lock").is_dir()
@@ -88,7 +95,7 @@ def test_the_folder_of_a_killed_program_arrives_with_its_tables_and_its_unfinish
 def write_vaults(folder, reminding=()):
     async def write():
         async with odeon.local(states=folder) as system:
-            await (await system.create(Vault, "Ann", global_name="used")).ask(Put(10))
+            await (await system.create(Vault, "Ann", global_name="used")).ask(Put(10), idempotency_key="once")
             await (await system.create(Vault, "Bobby", global_name="py.vault/unused")).ask(Show())
             for key in reminding:
                 await system.named(Vault, key).ask(Remind())
@@ -109,6 +116,7 @@ def test_created_actors_keep_their_arguments_and_get_the_policy_of_their_type(tm
             for name in ("used", "py.vault/unused"):
                 cluster.odeon("stop", name)
             until(lambda: [row["state"] for row in cluster.odeon("names")] == ["dormant"] * 2)
+        assert cluster.odeon("ask", "used", "Put", '{"cents": 10}', "--idempotency-key=once") == 13
 
 
 def test_nothing_is_imported_if_the_result_could_be_incomplete(tmp_path):

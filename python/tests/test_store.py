@@ -53,12 +53,13 @@ def test_json_is_validated_once_and_gets_fresh_defaults(cluster):
 
 
 def test_json_arguments_are_validated_and_large_numbers_stay_exact(cluster):
-    cluster.run("create", "store.shelf", '{"item": "tea", "quantity": 0}')
-    until(lambda: "__init__(line).quantity: Input should be greater than 0" in cluster.run("logs").stdout)
+    for name in ([], ["--name", "refused"]):
+        refused = cluster.run("create", "store.shelf", '{"item": "tea", "quantity": 0}', *name)
+        assert refused.returncode == 1 and "Line.quantity: Input should be greater than 0" in refused.stderr
     shelf = cluster.odeon("create", "store.shelf", '{"item": "tea"}', "--name", "shelf")["address"]
     note, extras = {"data": {"z": 2**70 + 1, "a": "\n"}, "size": 2**70 + 1}, {"more": -(2**70) - 1}
     reply = cluster.odeon("ask", shelf, "Echo", json.dumps({"note": note | extras}, indent=1))
-    assert (reply, list(reply[1]["data"])) == (["tea!", note | {"model_extra": extras}], ["z", "a"])
+    assert (reply, list(reply[1]["data"])) == (["tea!", note | extras], ["z", "a"])
     assert odeon.from_json(Note, json.dumps(note | extras), strict=True).model_extra == extras
 
 
@@ -183,16 +184,16 @@ def test_a_package_deploys_and_the_plan_checks_its_models(tmp_path):
     (tmp_path / "pyproject.toml").write_text("project.scripts.profiles = 'profiles:main'")
     for name in (".gitignore", "secrets.toml"):
         (tmp_path / name).write_text("secrets.toml")
-    user = {"seen": "2026-07-01T09:00:00+02:00[Europe/Berlin]"}
+    user = {"seen": "2026-07-01T09:00:00+02:00"}
 
     def deploy(field, *options):
         (tmp_path / "src/profiles/__init__.py").write_text(PROFILES.format(field))
         return cluster.run("deploy", "profiles", tmp_path, *options)
 
     with dev_cluster() as cluster:
-        assert "  - the bundle has files that Git ignores: secrets.toml\n" in deploy("").stdout
+        assert "  - secrets.toml (Git ignores it)\n" in deploy("").stderr
         cluster.odeon("ask", "profile/a", "profiles.Visit", json.dumps({"user": user}))
         refused = deploy("age: int")
         assert (refused.returncode != 0, "age`" in refused.stderr) == (True, True), refused.stderr
-        assert json.loads(deploy("age: int = 18", "--json").stdout)["plan"][-1].endswith("secrets.toml")
+        assert deploy("age: int = 18").returncode == 0
         assert cluster.odeon("ask", "profile/a", "Visit", "{}") == {**user, "age": 18}

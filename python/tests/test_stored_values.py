@@ -85,16 +85,17 @@ def test_a_deploy_names_the_values_that_would_not_load_and_the_changed_defaults(
         assert cluster.odeon("ask", "shop/0", "Show") == "(Decimal('1.50'), datetime.date(2024, 2, 29), 10)"
 
 
-def test_a_program_that_starts_without_a_deploy_names_them_too(tmp_path):
+def test_a_program_that_starts_without_a_deploy_is_refused_too(tmp_path):
     def run(types, script):
         program = PROGRAM.format(types).replace("processes=1", "serve=serve")
         (tmp_path / "app.py").write_text(f"async def serve(system): {script}\n{program}")
         variables = {**ENVIRONMENT, "ODEON_DATA": str(tmp_path)}
         command = [sys.executable, tmp_path / "app.py"]
-        return subprocess.run(command, env=variables, capture_output=True, text=True, check=True, timeout=60).stderr
+        return subprocess.run(command, env=variables, capture_output=True, text=True, timeout=60)
 
     run("str, str, list, 10", "await system.named(Shop, 'ann').ask(Set(price='1,50'))")
-    assert f"shop/ann ({BAD[0][1]})" in run("Decimal, str, list, 10", "pass")
+    refused = run("Decimal, str, list, 10", "pass")
+    assert refused.returncode == 1 and f"shop/ann ({BAD[0][1]})" in refused.stderr
 
 
 RESTRICTED = """

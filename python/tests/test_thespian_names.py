@@ -365,8 +365,7 @@ def test_the_last_host_handles_no_message_that_it_cannot_save_and_counts_the_res
         r"^[A-Z]+:odeon.thespian:(?:up to )?(\d+) messages (?:for .* are dead|were waiting)", output, re.MULTILINE
     )
     assert "did not exit" not in log.read_text()
-    # The count of a mailbox includes up to two requests to stop.
-    assert sent <= len(numbers_in(journal)) + sum(map(int, counts)) <= sent + 2
+    assert len(numbers_in(journal)) + sum(map(int, counts)) == sent
 
 
 @pytest.mark.parametrize("quorum", ["stays", pytest.param("returns", marks=pytest.mark.long)])

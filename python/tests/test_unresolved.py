@@ -98,6 +98,21 @@ def test_a_failed_task_gives_up_its_key_and_stays_visible_and_skipped_runs_are_c
     assert lines(log)[:2] == ["fails", "cleans 0"]
 
 
+def test_failed_tasks_refuse_a_deletion_until_their_key_is_cancelled(cluster, tmp_path):
+    actor = "test.exporter/weekly"
+
+    def statuses():
+        return [row["status"] for row in cluster.odeon("tasks") if row["name"] == actor]
+
+    for count in (1, 2):
+        ask(cluster, actor, "Run", how="fails", log=str(tmp_path / "log"))
+        until(lambda count=count: statuses() == ["failed"] * count)
+    assert "tasks that have failed" in cluster.run("delete", actor).stderr
+    cluster.odeon("tasks", "cancel", actor, "export")
+    until(lambda: not statuses())
+    cluster.odeon("delete", actor)
+
+
 def test_a_task_that_kills_its_worker_fails_and_its_neighbour_does_not(cluster, tmp_path):
     log = tmp_path / "log"
     ask(cluster, "test.exporter/neighbour", "Run", how="slow", log=str(log))

@@ -132,10 +132,9 @@ def test_a_wrong_value_is_refused_with_its_path(hint, value, error, text):
         object,
         set,
         set[Any],
-        list[int] | list[str],
-        int | Any,
+        list[int] | list[object],
         Literal[1, "a"],
-        re.RegexFlag,
+        re.Pattern,
         defaultdict[str, UUID],
         "Missing",
     ],
@@ -145,7 +144,7 @@ def test_an_unsupported_hint_is_refused_with_its_field(hint):
         odeon.to_json(order_with(hint)(None))
 
 
-def test_a_recursive_type_is_refused():
+def test_a_recursive_dataclass_is_refused():
     with pytest.raises(TypeError, match=r"Tree\.children: .* contains itself"):
         odeon.to_json(Tree([]))
 
@@ -193,7 +192,10 @@ def test_json_may_omit_defaults_but_no_other_field():
         text: str
         tags: list[str] = field(default_factory=lambda: ["all"])
 
-    assert odeon.from_json(Search, '{"text": "a", "more": 1}') == Search("a", ["all"])
+    assert odeon.from_json(Search, '{"text": "a"}') == Search("a", ["all"])
+    assert odeon.from_json(Search, '{"text": "a", "more": 1}', strict=False) == Search("a", ["all"])
+    with pytest.raises(odeon.Decode, match="`more` is unknown and `tags` is omitted"):
+        odeon.from_json(Search, '{"text": "a", "more": 1}')
     for json, why in [("{}", "missing field `text`"), ('{"text": 1}', "field `text`"), ('{"text":"","x":1}', "`x`")]:
         with pytest.raises(odeon.Decode, match=why):
             odeon.from_json(Search, json, strict=True)

@@ -68,11 +68,17 @@ fn the_dashboard_and_a_topic_work_behind_nginx() {
 }
 
 #[test]
-#[ignore = "needs prometheus and curl"]
+#[ignore = "needs prometheus, openssl and curl"]
 fn prometheus_scrapes_with_the_read_only_token() {
-    let (agent, address) = (Guarded::start(&[]), free_address("127.0.0.1"));
+    let secrets = tempfile::tempdir().expect("a folder");
+    let request = "req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -keyout key.pem -out cert.pem -subj /CN=odeon \
+                   -addext subjectAltName=DNS:odeon";
+    body(Command::new("openssl").args(request.split(' ')).current_dir(&secrets)).expect("a certificate");
+    let [cert, key] = ["cert.pem", "key.pem"].map(|name| secrets.path().join(name).display().to_string());
+    let (agent, address) = (Guarded::start(&["--http-cert", &cert, "--http-key", &key]), free_address("127.0.0.1"));
     let (config, _) = include_str!("../../deploy/prometheus.yaml").split_once("targets:").expect("it has targets");
-    let config = format!("{}targets: ['{}']\n", config.replace("read-token", "read"), agent.address);
+    let config =
+        format!("{}targets: ['{}']\n", config.replace("read-token", "read").replace("cert.pem", &cert), agent.address);
     fs::write(agent.files.path().join("prometheus.yml"), config.replace("15s", "1s")).expect("it can be written");
     let args = [
         "--config.file=prometheus.yml",

@@ -27,7 +27,7 @@ struct Machine {
     /// The working directory of its commands.
     directory: PathBuf,
     environment: Vec<(&'static str, String)>,
-    /// The page's placeholders, such as `10.0.0.1:7400` and `TOKEN`, and their values in this test.
+    /// The page's placeholders, such as `10.0.0.1:7400` and `odeon1-voter-…`, and their values in this test.
     spelling: Vec<(String, String)>,
     running: Vec<Child>,
 }
@@ -57,6 +57,8 @@ impl Machine {
 
     fn command(&self, line: &str) -> Command {
         let mut words: Vec<String> = words(line).iter().map(|word| self.spell(word)).collect();
+        let assignments = words.iter().take_while(|word| word.starts_with("ODEON_")).count();
+        let assignments: Vec<String> = words.drain(..assignments).collect();
         let program = match words.remove(0) {
             name if name == "odeon" => executable("odeon"),
             name if name == "cargo" => env!("CARGO").into(),
@@ -65,6 +67,7 @@ impl Machine {
         let mut command = Command::new(program);
         command.args(words).current_dir(&self.directory).env_remove("ODEON_AGENT");
         command.envs(self.environment.iter().map(|(key, value)| (key, value)));
+        command.envs(assignments.iter().filter_map(|assignment| assignment.split_once('=')));
         command
     }
 
@@ -204,13 +207,13 @@ fn getting_started_one_agent_at_a_time() {
     let made = machine.sees(&page.take("odeon --agent /tmp/h1/agent.sock token create"));
     let token = made.lines().next().expect("a token").to_owned();
     assert!(
-        made.contains(&format!("odeon agent --join {} --token {token}", machine.spell("127.0.0.1:7400"))),
+        made.contains(&format!("ODEON_TOKEN={token} odeon agent --join {}\n", machine.spell("127.0.0.1:7400"))),
         "{made}"
     );
-    machine.spelling.push(("TOKEN".to_owned(), token));
-    let second = page.take("odeon agent --name h2 --join");
+    machine.spelling.push(("odeon1-voter-…".to_owned(), token));
+    let second = page.take("ODEON_TOKEN=odeon1-voter-… odeon agent --name h2 --join");
     machine.runs_agent(&second);
-    machine.runs_agent(&page.take("odeon agent --name h3 --join"));
+    machine.runs_agent(&page.take("ODEON_TOKEN=odeon1-voter-… odeon agent --name h3 --join"));
     let status = page.take("odeon --agent /tmp/h2/agent.sock status");
     // The second host may learn a moment later that the third has become a voter.
     wait_for("failover to be possible", || {
@@ -222,8 +225,8 @@ fn getting_started_one_agent_at_a_time() {
     // "Start it again with the same directory and it rejoins by itself, with neither `--bootstrap` nor `--join`."
     let mut child = machine.running.remove(1);
     child.kill().and_then(|()| child.wait()).expect("h2 ran");
-    let (before, after) = second.split_once("--join 127.0.0.1:7400 --token TOKEN ").expect("h2 joined");
-    machine.runs_agent(&format!("{before}{after}"));
+    let (_, addresses) = second.split_once("--join 127.0.0.1:7400 ").expect("h2 joined");
+    machine.runs_agent(&format!("odeon agent --name h2 {addresses}"));
     machine.types("odeon --agent /tmp/h2/agent.sock create probe.counter --name again");
 }
 
@@ -238,11 +241,11 @@ fn two_machines(home: &Path, third_byte: u8, page: &mut Page) -> (Machine, Machi
     first.runs_agent(&page.take("odeon agent --bootstrap"));
     let made = first.sees(&page.take("odeon token create"));
     let (token, join) = made.split_once('\n').expect("a token and a line for people");
-    let address = join.split(' ').skip_while(|word| *word != "--join").nth(1).expect("the address to join");
+    let address = join.split(' ').skip_while(|word| *word != "--join").nth(1).expect("the address to join").trim_end();
     assert!(address.starts_with(&first.ip), "{join}");
     second.spelling.push(("10.0.0.1:7400".to_owned(), address.to_owned()));
     second.spelling.push(("odeon1-voter-…".to_owned(), token.to_owned()));
-    second.runs_agent(&page.take("odeon agent --join 10.0.0.1:7400"));
+    second.runs_agent(&page.take("ODEON_TOKEN=odeon1-voter-… odeon agent --join 10.0.0.1:7400"));
     (first, second)
 }
 

@@ -103,6 +103,26 @@ fn a_durable_actor_survives_a_killed_host_and_a_second_version() {
     page.end();
     kill_and_restart_every_host(&machine);
     assert!(machine.interrupts(), "Ctrl-C stops it");
+    only_fresh_discards_the_states(&mut machine);
+}
+
+fn only_fresh_discards_the_states(machine: &mut Machine) {
+    let fewer = machine.command("odeon dev --hosts 2").output().expect("it starts");
+    assert!(String::from_utf8_lossy(&fewer.stderr).contains("--fresh"), "{fewer:?}");
+    let project = machine.directory.clone();
+    for (directory, line, has_states) in [
+        (machine.home.clone(), "odeon dev --hosts 1 --fresh", false),
+        (project.clone(), "odeon dev --hosts 4", true),
+        (project, "odeon dev --hosts 1 --fresh", false),
+    ] {
+        machine.directory = directory;
+        machine.runs_dev(line);
+        assert_eq!(machine.types("odeon --host h1 state list").contains("visits"), has_states, "{line}");
+        if has_states {
+            check(machine, "odeon --host h4 ask counter.counter/visits Count # prints 7");
+        }
+        assert!(machine.interrupts(), "Ctrl-C stops it");
+    }
 }
 
 fn kill_and_restart_every_host(machine: &Machine) {

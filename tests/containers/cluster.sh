@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Follows docs/cluster.md on three machines, and breaks them under load. Each container is behind the NAT of its own Docker daemon.
+# Follows docs/cluster.md on three machines, and breaks them under load. Each machine has its own Docker daemon.
 # Usage: cluster.sh IMAGE COMPOSE_FILE, both from `odeon new my-shop`.
 source "$(dirname "$0")/machines.sh"
 source "$root/tests/containers/load.sh"
@@ -34,6 +34,14 @@ until_recovered "the first start"
 kill -KILL "$(on 2 docker inspect -f '{{.State.Pid}}' "$(on 2 compose ps -q)")"
 wait_for "the restart" has 1 on 2 docker inspect -f '{{.RestartCount}}' "$(on 2 compose ps -a -q)"
 until_recovered "a killed container"
+
+# At boot, Docker can start before the machine has its address.
+on 3 compose stop -t 0
+ip -n m3 address delete 10.0.0.3/24 dev eth0
+on 3 compose up -d
+wait_for "a failed start" has '^[1-9]' on 3 docker inspect -f '{{.RestartCount}}' "$(on 3 compose ps -a -q)"
+ip -n m3 address add 10.0.0.3/24 dev eth0
+until_recovered "a late address"
 
 leader=$(http 1 /v1/status | sed 's/.*"leader":"h\(.\)".*/\1/')
 on "$leader" compose kill

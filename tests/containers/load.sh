@@ -1,6 +1,9 @@
 # Adds to the counters of a crate from `odeon new`. The script that sources it defines `address_of MACHINE`.
 # shellcheck shell=bash
-http() { curl -sSf --max-time 10 --oauth2-bearer "$(cat 1/odeon/secrets/http-token)" "http://$(address_of "$1"):7480$2" "${@:3}"; }
+http() {
+  curl -sSf --max-time 10 --oauth2-bearer "$(cat 1/odeon/secrets/http-token)" --cacert 1/odeon/secrets/cert.pem \
+    --connect-to "odeon:7480:$(address_of "$1"):7480" "https://odeon:7480$2" "${@:3}"
+}
 ask() { http "$1" "/v1/ask/my-shop.counter/$2" -X POST -H 'content-type: application/json' "${@:3}"; }
 total() { for key in {0..9}; do ask "$1" "$key/Count" && echo; done | awk '{ sum += $1 } END { print sum }'; }
 

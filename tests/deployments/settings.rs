@@ -5,10 +5,12 @@ use crate::{harness::Convention, store::text};
 use std::fs;
 
 #[test]
-fn a_dropped_variable_is_shown_and_a_mistyped_deployment_is_not_listed() {
+fn a_variable_stays_until_it_is_removed_by_name_and_a_mistyped_deployment_is_not_listed() {
     let convention = bank("--env A=1 first", &[]);
     let h1 = &convention.agents[0];
-    says(&deploy_account(h1, "--dry-run --env B=3 first"), true, "env A is removed");
+    let added = deploy_account(h1, "--dry-run --env B=3 first");
+    assert!(added.out.contains("env B is set") && !added.out.contains("env A"), "{added:?}");
+    says(&deploy_account(h1, "--dry-run --unset-env A first"), true, "env A is removed");
     says(&h1.odeon(&["deploy", "bnak", &probe(), "--", "account", "first"]), false, "belongs to the deployment bank");
     assert_eq!(h1.json(&["deployments"]).as_array().unwrap().len(), 1);
 }

@@ -75,13 +75,14 @@ fn a_first_deploy_onto_stored_states_lists_a_field_that_was_replaced_by_another_
 }
 
 #[test]
-fn an_import_names_the_field_that_the_current_build_would_reset() {
+fn an_import_is_refused_if_the_current_build_would_reset_a_field() {
     let [from, to] = ["first", "renamed"].map(|version| Convention::one(&["--worker", &worker(version)]));
     let (from, to) = (&from.agents[0], &to.agents[0]);
     pay(from, "ann", 500);
     let file = from.data.join("export").display().to_string();
     from.json(&["state", "export", &file]);
-    says(&to.odeon(&["state", "import", &file]), true, "probe.account/ann: the current build has no field `cents`");
+    says(&to.odeon(&["state", "import", &file]), false, "probe.account/ann: the current build has no field `cents`");
+    to.json(&["state", "import", "--allow-data-loss", &file]);
 }
 
 #[test]

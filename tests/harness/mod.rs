@@ -190,6 +190,23 @@ impl Agent {
         Ran { code: status.code().unwrap_or(-1), out: String::new(), err: self.log() }
     }
 
+    /// Waits until a command succeeds against the agent. Returns `false` if the agent exits instead.
+    #[track_caller]
+    pub(crate) fn answers_or_ends(&mut self, command: &str) -> bool {
+        wait_for("the agent to answer or to end", || match self.child.try_wait().expect("it can be waited for") {
+            Some(_) => Some(false),
+            None => (self.odeon(&[command]).code == 0).then_some(true),
+        })
+    }
+
+    /// Runs `work` while the agent's process is suspended.
+    pub(crate) fn while_frozen<T>(&self, work: impl FnOnce() -> T) -> T {
+        signal(self.pid(), rustix::process::Signal::STOP);
+        let outcome = work();
+        signal(self.pid(), rustix::process::Signal::CONT);
+        outcome
+    }
+
     /// Starts an agent in a network namespace that has that address, and does not wait for it.
     pub(crate) fn spawn_within(namespace: &str, name: &str, quic: &str, data: &Path, args: &[&str]) -> Self {
         let mut command = Command::new("ip");
@@ -423,6 +440,17 @@ impl Convention {
         self.agents[index] = Agent::spawn(&self.program, (&name, &ip), &data, args);
         self.agents[index].ready();
     }
+}
+
+/// Compiles a C file of this crate, and returns a script in `folder` that runs `odeon` with it preloaded and with a variable set.
+pub(crate) fn odeon_with_library(source: &str, variable: &str, folder: &Path) -> PathBuf {
+    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join(source);
+    let (library, odeon) = (folder.join("library.so"), executable("odeon"));
+    let script = format!("#!/bin/sh\n{variable} LD_PRELOAD={} exec {} \"$@\"\n", library.display(), odeon.display());
+    let build = r#"cc -shared -fPIC -o library.so "$1" && printf %s "$2" >odeon && chmod 755 odeon"#;
+    let built = Command::new("sh").args(["-c", build, "sh"]).arg(source).arg(script).current_dir(folder).status();
+    assert!(built.expect("a shell").success());
+    folder.join("odeon")
 }
 
 /// Returns whether a process is running.

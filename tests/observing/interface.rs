@@ -50,16 +50,20 @@ fn a_misspelled_field_and_an_internal_message_are_noticed() {
         let (status, body) = post(&format!("{verb}/probe.desk/a/b/Tidy"), "");
         assert!(status == 422 && body.contains("is internal"), "{status} {body}");
     }
-    assert_eq!(post("ask/probe.desk/a/b/Note", misspelled), (200, "1".to_owned()));
+    let (status, body) = post("ask/probe.desk/a/b/Note", misspelled);
+    assert!(status == 422 && body.contains("`urgncy` is unknown and `urgency` is omitted"), "{status} {body}");
+    assert_eq!(post("ask/probe.desk/a/b/Note?strict=false", misspelled), (200, "1".to_owned()));
     assert_eq!(
         post("ask/probe.desk%2Fa%2Fb/Note?strict=true", r#"{"noteText": "x", "urgency": "high"}"#),
         (200, "2".to_owned())
     );
-    wait_for("the warning", || office.get("/v1/logs?level=warn").to_string().contains("urgncy").then_some(()));
+    let with_extra = r#"{"noteText": "x", "urgency": "high", "colour": "red"}"#;
+    assert_eq!(post("ask/probe.desk/a/b/Note", with_extra), (200, "3".to_owned()));
+    wait_for("the warning", || office.get("/v1/logs?level=warn").to_string().contains("colour").then_some(()));
     wait_for("the dead letter", || office.get("/v1/dead-letters").to_string().contains("is internal").then_some(()));
     assert!(office.h1().odeon(&["ask", "probe.desk/a/b", "Tidy"]).err.contains("is internal"));
 
-    assert_eq!(office.get("/v1/actors/probe.desk/a/b")["state"]["notes"], 2);
+    assert_eq!(office.get("/v1/actors/probe.desk/a/b")["state"]["notes"], 3);
     assert_eq!(post("tell/probe.desk/a/b/Nap", r#"{"millis": 3600000}"#).0, 202);
     assert_eq!(http(&office.address, "DELETE /v1/actors/probe.desk/a/b?kill=true", "").0, 202);
     wait_for("the end", || (office.get("/v1/actors/probe.desk/a/b")["status"] == "dormant").then_some(()));

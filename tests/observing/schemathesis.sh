@@ -14,6 +14,11 @@ checks.not_a_server_error.expected-statuses = ["2xx", "4xx", 503, 504]
 include-name-regex = "^(DELETE |POST /v1/tell/|GET /v1/actors$)"
 checks.positive_data_acceptance.expected-statuses = ["2xx", 400, 404, 503, 504]
 
+# Whether an unknown field is refused depends on `strict` and on the omitted fields. The schema of a body allows it, as `false` does.
+[[operations]]
+include-name-regex = "^POST /v1/tell/"
+parameters = { "query.strict" = "false" }
+
 # The generator reuses idempotency keys for other messages. The tell of the same message shows that valid bodies are accepted.
 [[operations]]
 include-name-regex = "^POST /v1/ask/"

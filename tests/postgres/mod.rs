@@ -52,6 +52,13 @@ fn tasks_survive_kills() {
 
 #[test]
 #[ignore = "needs Postgres"]
+fn a_failed_first_message_leaves_only_its_key() {
+    let server = Postgres::new();
+    workflows::tasks::a_failed_first_message_leaves_only_its_key(&["--state", &server.url()]);
+}
+
+#[test]
+#[ignore = "needs Postgres"]
 fn tombstones_are_purged_after_a_day() {
     let server = Postgres::new();
     let convention = workflows::start(1, &["--state", &server.url()]);

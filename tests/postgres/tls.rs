@@ -97,6 +97,7 @@ fn a_root_certificate_in_the_url_requires_tls_unless_sslmode_is_set() {
     clients.connect(&roots("db.crt"), &[]);
     clients.only_psql_connects(&roots("other.crt"), UNTRUSTED);
     clients.only_psql_connects(&roots("missing.crt"), "does not exist");
+    clients.only_psql_connects(&roots("missing.crt&sslmode=require"), "does not exist");
     clients.are_refused(&roots("db.crt"), &[("PGSSLMODE", "verify-full")], WRONG_HOST);
 }
 

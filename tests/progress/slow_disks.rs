@@ -5,22 +5,12 @@ use crate::workflows::clients::{Asks, Repeat, Request};
 use std::{
     fs,
     path::{Path, PathBuf},
-    process::Command,
     time::{Duration, Instant},
 };
 
 /// Returns a script that runs `odeon` with syncs that are slow while the file `slow` exists in the folder.
 fn with_slow_syncs(folder: &Path) -> PathBuf {
-    let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("progress/slow_sync.c");
-    let (folder_text, odeon) = (folder.display(), executable("odeon"));
-    let script = format!(
-        "#!/bin/sh\nSLOW_SYNC={folder_text}/slow LD_PRELOAD={folder_text}/slow.so exec {} \"$@\"\n",
-        text(&odeon)
-    );
-    let build = r#"cc -shared -fPIC -o slow.so "$1" && printf %s "$2" >odeon && chmod 755 odeon"#;
-    let built = Command::new("sh").args(["-c", build, "sh", text(&source), &script]).current_dir(folder).status();
-    assert!(built.expect("a shell").success());
-    folder.join("odeon")
+    crate::harness::odeon_with_library("progress/slow_sync.c", &format!("SLOW_SYNC={}/slow", folder.display()), folder)
 }
 
 #[test]

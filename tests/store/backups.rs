@@ -24,11 +24,15 @@ fn beside(agent: &Agent, extension: &str) -> PathBuf {
 }
 
 #[test]
-fn a_backup_restores_the_states_also_if_it_was_taken_without_a_quorum() {
+fn a_backup_without_a_quorum_needs_a_flag_and_restores_the_states() {
     let mut convention = three_with_a_counter();
     let backup = beside(&convention.agents[0], "backup");
     convention.agents[1..].iter_mut().for_each(Agent::kill);
-    let taken = convention.agents[0].odeon(&["backup", text(&backup)]);
+    for target in [text(&backup), "-"] {
+        let refused = convention.agents[0].odeon(&["backup", target]);
+        assert!(refused.code != 0 && refused.err.contains("--without-quorum") && !backup.exists(), "{refused:?}");
+    }
+    let taken = convention.agents[0].odeon(&["backup", text(&backup), "--without-quorum"]);
     assert_eq!(taken.code, 0, "{taken:?}");
     restore(&mut convention, &backup, &[], &worker());
     assert_eq!(value(&convention.agents[3], "a"), 100);
@@ -49,6 +53,7 @@ fn after_a_restore_without_states_actors_wait_for_the_import() {
     let restored = &convention.agents[1];
     let refused = restored.odeon(&["ask", &counter("a"), "Look"]);
     assert!(refused.code != 0 && refused.err.contains("odeon state import"), "{refused:?}");
+    assert!(restored.odeon(&["backup", "-"]).err.contains("--without-states"));
     assert!(restored.odeon(&["doctor"]).out.contains("restored without its states"));
     assert_eq!(restored.json(&["state", "import", text(&export)])["states"], 2);
     assert!(restored.json(&["names"]).to_string().contains(&counter("later")), "an imported state gets its name");
@@ -87,7 +92,7 @@ fn a_failed_export_keeps_the_previous_one_and_a_cut_export_is_not_imported() {
     assert!(convention.agents[0].odeon(&["state", "export", text(&cut)]).err.contains("it is a backup"));
     convention.agents[1..].iter_mut().for_each(Agent::kill);
     let agent = &convention.agents[0];
-    assert_eq!(agent.odeon(&["state", "export", text(&export)]).code, 6);
+    assert_eq!(agent.odeon(&["state", "export", "--overwrite", text(&export)]).code, 6);
     assert_eq!(fs::read_to_string(&export).expect("it is there"), previous);
     assert_eq!(fs::metadata(&export).expect("it is there").permissions().mode() & 0o777, 0o600);
     for lines in 0..=2 {
@@ -106,8 +111,20 @@ fn an_import_replaces_the_states_of_running_actors() {
         assert_eq!(raise(agent, "a", 5), 105);
         assert_eq!(agent.json(&["state", "import", text(&export), "--replace"])["states"], 1);
     }
-    agent.json(&["state", "forget", &counter("a")]);
-    assert_eq!(value(agent, "a"), 0, "an imported state can be deleted");
+}
+
+/// The replaced instance releases its name before or after the import has saved. In the first case, its record has the older epoch.
+#[test]
+fn a_state_that_replaced_a_running_actor_can_be_deleted() {
+    let convention = three_with_a_counter();
+    let (agent, export) = (&convention.agents[0], beside(&convention.agents[0], "jsonl"));
+    agent.json(&["state", "export", text(&export)]);
+    for round in 0..20 {
+        agent.json(&["state", "import", text(&export), "--replace"]);
+        let deletion: &[&str] = if round % 2 == 0 { &["state", "forget"] } else { &["delete"] };
+        agent.json(&[deletion, &[&counter("a")]].concat());
+        assert_eq!(value(agent, "a"), 0);
+    }
 }
 
 #[test]

@@ -61,11 +61,17 @@ pub(crate) fn until_replicated(agent: &Agent, count: usize) {
     });
 }
 
-/// Three hosts, and the counter `a` with the value 100.
+/// Three hosts, each of which has the counter `a` with the value 100.
 fn three_with_a_counter() -> Convention {
     let convention = Convention::start(3, &worker());
     raise(&convention.agents[0], "a", 100);
     until_replicated(&convention.agents[0], 3);
+    // The reply needs only a quorum, and a replica is not behind while a save is on its way there. The state grows with the value.
+    wait_for("every replica to have the save", || {
+        let states = states(&convention.agents[0]);
+        let replicas = states["replicas"].as_array()?;
+        replicas.iter().all(|replica| replica["bytes"] == replicas[0]["bytes"]).then_some(())
+    });
     convention
 }
 

@@ -48,6 +48,15 @@ pub(crate) fn deactivate_and_wake(store: &[&str]) {
     agent.json(&["state", "export", text(&file)]);
     assert_eq!(ask(agent, "a", "Bump")["count"], 2);
     until_dormant(agent, "a", false);
+    let exported = std::fs::read(&file).expect("the export");
+    for (command, flag) in [("export", "--overwrite"), ("import", "--replace")] {
+        let refused = agent.odeon(&["state", command, text(&file)]);
+        assert!(refused.code == 1 && refused.err.contains(flag), "{refused:?}");
+    }
+    assert_eq!(std::fs::read(&file).expect("the export"), exported);
+    assert_eq!(agent.json(&["state", "show", "probe.sleeper/a"])["count"], 2);
+    agent.json(&["state", "import", "--replace", text(&file)]);
+    // The same states replace nothing.
     agent.json(&["state", "import", text(&file)]);
     let imported = ask(agent, "a", "Peek");
     assert!(imported["count"] == 1 && imported["epoch"].as_u64().expect("an epoch") >= first + 64, "{imported}");
@@ -89,6 +98,20 @@ pub(crate) fn archive_and_find(store: &[&str]) {
     agent.json(&["state", "forget", "probe.sleeper/b"]);
     assert_eq!(seek("b"), Value::Null);
     assert_eq!(agent.odeon(&["state", "forget", "probe.sleeper/b"]).code, 4);
+}
+
+#[test]
+fn the_list_of_names_fails_while_the_archived_actors_cannot_be_read() {
+    let mut convention = Convention::start(3, &[&["--worker", &sleepers()][..], &ARCHIVES_AT_ONCE].concat());
+    ask(&convention.agents[0], "a", "Bump");
+    until_dormant(&convention.agents[0], "a", true);
+    let status = || convention.agents[0].json(&["status"]);
+    wait_for("failover", || (status()["failover"] == true).then_some(()));
+    convention.agents[1..].iter_mut().for_each(Agent::kill);
+    for command in [&["names"][..], &["names", "--limit", "10"]] {
+        let listed = convention.agents[0].odeon(command);
+        assert!(listed.code != 0 && listed.err.contains("archived actors"), "{listed:?}");
+    }
 }
 
 #[test]

@@ -26,7 +26,10 @@ fn rows_of_two_versions_are_exported_and_imported_and_the_replaced_ones_are_swep
     until_replicated(agent, 3);
     says(&deploy(agent, "v2"), true, "version 2 is running");
     export_and_import_under_load(agent);
-    says(&deploy(agent, "v1"), true, "lost permanently in each row that is replaced");
+    says(&deploy(agent, "v1"), false, "would be lost in each row that is replaced");
+    let probe = executable("probe");
+    let accepted = agent.odeon(&["deploy", "journal", text(&probe), "--allow-data-loss", "--", "journal", "v1"]);
+    says(&accepted, true, "version 3 is running");
     let rows = audit(agent);
     wait_for("the replaced tables to be deleted", || stored_bytes(agent).filter(|bytes| *bytes < 150 * rows));
     assert_eq!(agent.json(&["state", "check"])["rows"], rows);

@@ -1,6 +1,7 @@
 //! Tables on real processes. `.ci/long tables` runs the large ones.
 
 mod files;
+mod memory;
 pub(crate) mod overflow;
 mod scale;
 

@@ -57,7 +57,8 @@ pub(crate) fn backlog_survives_an_export(agent_args: &[&str]) {
     fs::write(&edited, String::from_iter(exported.lines().map(without_workflow))).expect("a file");
     agent.json(&["state", "import", text(&edited)]);
     assert_eq!(agent.json(&["state", "check"])["tables"], 0);
-    agent.json(&["state", "import", text(&file)]);
+    agent.json(&["state", "import", "--replace", text(&file)]);
+    says(&agent.odeon(&["state", "forget", SURVEY]), false, "has unfinished deliveries");
     assert_eq!(agent.json(&["state", "check"])["tables"], 1);
     says(&deploy(agent, "whole"), true, "is running");
     assert_exact(agent, 2000);

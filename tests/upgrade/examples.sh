@@ -18,6 +18,9 @@ for example in crates/examples/*; do
   # Cargo tells these builds from those of today's examples by the version.
   sed -i "s/^version.workspace = true/version = \"0.0.0-g$commit\"/" "$example/Cargo.toml"
 done
+# These are the upgrade steps from the changelog that the examples need.
+find crates/examples -name '*.rs' -exec sed -i -E -e '/^ *\/\//!s/worker!\[[^]]*\]/&.in_memory_if_alone()/g' \
+  -e '/^ *\/\//!s/System::local\(\)/&.in_memory()/' {} +
 for path in "$root"/crates/* "$root"/crates/examples/* "$root/python/odeon" "$root/README.md"; do
   [ -e "${path#"$root"/}" ] || ln -s "$path" "${path#"$root"/}"
 done

@@ -42,6 +42,37 @@ pub(crate) fn until_no_task_is_left(agent: &Agent) {
     });
 }
 
+/// The key of a first message that has failed outlives a crash and an export, and no list shows an actor for it.
+pub(crate) fn a_failed_first_message_leaves_only_its_key(agent_args: &[&str]) {
+    let payments = Payments::start(1, 0);
+    let mut convention = start_orders(1, &payments, agent_args);
+    let agent = &mut convention.agents[0];
+    let keyed = |agent: &Agent, message| agent.odeon(&["ask", "probe.order/a", message, "--idempotency-key", "k"]);
+    let assert_no_actor = |agent: &Agent| {
+        assert_eq!(agent.json(&["state", "list"]), json!([]));
+        wait_for("the name to be free", || (agent.json(&["names"]) == json!([])).then_some(()));
+        assert_eq!(agent.odeon(&["ask", "probe.order/a", "Outcomes", "--existing"]).code, 4);
+        assert_eq!(agent.odeon(&["state", "show", "probe.order/a"]).code, 4);
+    };
+    says(&keyed(agent, "PayAndFail"), false, "the order is invalid");
+    assert_no_actor(agent);
+    crash(agent, 2, agent_args);
+    let file = agent.data.join("states.jsonl");
+    wait_for("an export", || (agent.odeon(&["state", "export", text(&file)]).code == 0).then_some(()));
+    agent.json(&["delete", "probe.order/a"]);
+    agent.json(&["state", "import", text(&file)]);
+    wait_for("the stored key", || keyed(agent, "Outcomes").err.contains("already used").then_some(()));
+    assert_no_actor(agent);
+    assert_eq!(read(agent, "probe.order/a", "Outcomes"), json!([]));
+    assert_eq!(agent.json(&["state", "list"])[0]["name"], "probe.order/a");
+    says(&keyed(agent, "Outcomes"), false, "already used");
+}
+
+#[test]
+fn a_failed_first_message_leaves_only_its_key_in_the_built_in_store() {
+    a_failed_first_message_leaves_only_its_key(&[]);
+}
+
 pub(crate) fn orders_pay_once(orders: usize, kills: usize, agent_args: &[&str]) {
     let (payments, began) = (Payments::start(2000, 20), Instant::now());
     let (mut convention, part) = (start_orders(3, &payments, agent_args), orders.div_ceil(kills + 1));

@@ -311,20 +311,10 @@ pub(crate) enum Command {
         #[arg(long)]
         discard_unsaved: bool,
     },
-    /// Make this host the only voter, after quorum is permanently lost.
+    /// Make this host the only voter, after quorum is permanently lost or the files of the last host are damaged.
     ///
     /// Run it on a surviving voter or standby, and stop its agent first.
-    Recover {
-        /// The host's data directory [default: the same as for `odeon agent`].
-        #[arg(long, value_name = "DIR", env = "ODEON_DATA")]
-        data: Option<PathBuf>,
-        /// Do not ask for confirmation.
-        #[arg(long)]
-        yes: bool,
-        /// Recover even if this host can still reach a quorum, or if the cluster was already recovered without it.
-        #[arg(long)]
-        force: bool,
-    },
+    Recover(RecoverArgs),
     /// Write the names, the states and the deployed builds to one file.
     ///
     /// Run it on a voter or a standby. The file contains private keys, so protect every copy.
@@ -337,6 +327,9 @@ pub(crate) enum Command {
         /// Leave the states of durable actors out.
         #[arg(long)]
         without_states: bool,
+        /// Take it even if no quorum is reachable. It may then lack acknowledged changes.
+        #[arg(long)]
+        without_quorum: bool,
     },
     /// Create a data directory from a backup, when no voter is left.
     Restore(RestoreArgs),
@@ -365,6 +358,23 @@ pub(crate) enum Command {
         /// `poll`, `bench-driver`, `bench-echo` or `bench-durable`.
         name: String,
     },
+}
+
+/// `odeon recover`
+#[derive(Debug, Args)]
+pub(crate) struct RecoverArgs {
+    /// The host's data directory [default: the same as for `odeon agent`].
+    #[arg(long, value_name = "DIR", env = "ODEON_DATA")]
+    pub(crate) data: Option<PathBuf>,
+    /// The host's name, if its identity.json is lost.
+    #[arg(long, env = "ODEON_NAME")]
+    pub(crate) name: Option<String>,
+    /// Do not ask for confirmation.
+    #[arg(long)]
+    pub(crate) yes: bool,
+    /// Recover even if this host can still reach a quorum, or if the cluster was already recovered without it.
+    #[arg(long)]
+    pub(crate) force: bool,
 }
 
 /// `odeon restore`

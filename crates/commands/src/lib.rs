@@ -96,7 +96,7 @@ async fn dispatch(cli: Cli) -> CommandOutcome {
         Command::Agent(_) | Command::Dev(_) | Command::Demo(_) | Command::Bench(_) if global.remote.is_some() => {
             Err(only_local())
         }
-        Command::Doctor | Command::Recover { .. } | Command::Restore(_) | Command::Run { .. }
+        Command::Doctor | Command::Recover(_) | Command::Restore(_) | Command::Run { .. }
             if connection::remote(&global).is_some() =>
         {
             Err(only_local())
@@ -111,10 +111,10 @@ async fn dispatch(cli: Cli) -> CommandOutcome {
         Command::Demo(args) => demo::run(args, json).await,
         Command::Bench(args) => bench::run(args, json).await,
         Command::Doctor => doctor::run(connect(&global).await, &socket(&global), json).await,
-        Command::Recover { data, yes, force } => recovery::recover(data, yes, force, json).await,
-        Command::Backup { file, force, without_states } => {
-            let options =
-                backup::BackupOptions { force, without_states, is_remote: connection::remote(&global).is_some() };
+        Command::Recover(args) => recovery::recover(args, json).await,
+        Command::Backup { file, force, without_states, without_quorum } => {
+            let is_remote = connection::remote(&global).is_some();
+            let options = backup::BackupOptions { force, without_states, without_quorum, is_remote };
             backup::backup(&connect(&global).await?, &file, options, json).await
         }
         Command::Restore(args) => backup::restore(args, json).await,
@@ -206,7 +206,7 @@ async fn talk(client: &AgentClient, mut command: Command, json: bool) -> Command
         | Command::Demo(_)
         | Command::Bench(_)
         | Command::Doctor
-        | Command::Recover { .. }
+        | Command::Recover(_)
         | Command::Restore(_)
         | Command::Backup { .. }
         | Command::Deploy(_)

@@ -9,10 +9,12 @@ use crate::{
     logs::Logs,
 };
 use odeon::client::state_directory;
+use odeon_node::identity;
 use odeon_protocol::{
     api::{NewToken, request},
     limits::STOP_GRACE,
 };
+use odeon_transport::os::create_private_folder;
 use rustix::{
     io::Errno,
     process::{Pid, Signal, kill_process},
@@ -76,12 +78,36 @@ pub(crate) struct LocalHost {
     child: Child,
 }
 
+/// How an agent gets into the cluster.
+#[derive(Clone, Copy)]
+enum Entry<'a> {
+    Bootstrap,
+    Join {
+        peer: &'a str,
+        token: &'a str,
+    },
+    /// It is already a member. It needs the addresses of the others, because their ports may have changed.
+    Rejoin {
+        own: SocketAddr,
+        all: &'a [SocketAddr],
+    },
+}
+
+fn address_of(number: u8) -> IpAddr {
+    Ipv4Addr::new(127, 0, 0, number).into()
+}
+
+/// Returns the numbers of the hosts below `root` that are members of a cluster, in order.
+pub(crate) fn members_in(root: &Path) -> Vec<u8> {
+    (1..=u8::MAX).filter(|number| identity::is_member(&root.join(format!("h{number}")))).collect()
+}
+
 impl LocalHost {
-    fn spawn(plan: &Plan, number: u8, root: &Path, join: Option<(&str, &str)>) -> Result<Self, CommandFailure> {
+    fn spawn(plan: &Plan, number: u8, root: &Path, entry: Entry<'_>) -> Result<Self, CommandFailure> {
         let name = format!("h{number}");
-        let address = IpAddr::V4(Ipv4Addr::new(127, 0, 0, number));
+        let address = address_of(number);
         let directory = root.join(&name);
-        std::fs::create_dir_all(&directory).map_err(|error| cannot("create", &directory, &error))?;
+        create_private_folder(&directory).map_err(|error| cannot("create", &directory, &error))?;
         let log_path = directory.join("agent.log");
         let log = File::options().create(true).append(true).open(&log_path);
         let log = log.map_err(|error| cannot("write", &log_path, &error))?;
@@ -95,7 +121,8 @@ impl LocalHost {
         let executable = std::env::current_exe().map_err(CommandFailure::failed)?;
         let mut command = Command::new(executable);
         command.arg("agent").arg("--stop-on-eof").args(["--name", &name]);
-        command.arg("--listen").arg(free_udp(address)?.to_string()).arg("--http").arg(http.to_string());
+        let quic = if let Entry::Rejoin { own, .. } = entry { own } else { free_udp(address)? };
+        command.arg("--listen").arg(quic.to_string()).arg("--http").arg(http.to_string());
         command.arg("--data").arg(&directory).arg("--worker-host").arg(address.to_string());
         let of_this = |of: &&(u8, String)| of.0 == number;
         for worker in plan.workers.iter().chain(plan.workers_of.iter().filter(of_this).map(|(_, worker)| worker)) {
@@ -110,10 +137,13 @@ impl LocalHost {
         for (_, capability) in plan.capabilities.iter().filter(|(of, _)| of.is_none_or(|of| of == number)) {
             command.arg("--capability").arg(capability);
         }
-        match join {
-            None => drop(command.arg("--bootstrap")),
-            Some((peer, token)) => drop(command.args(["--join", peer]).env("ODEON_TOKEN", token)),
-        }
+        match entry {
+            Entry::Bootstrap => command.arg("--bootstrap"),
+            Entry::Join { peer, token } => command.args(["--join", peer]).env("ODEON_TOKEN", token),
+            Entry::Rejoin { own, all } => {
+                command.args(all.iter().filter(|peer| **peer != own).map(|peer| format!("--join={peer}")))
+            }
+        };
         if plan.forces_built_in_store {
             command.env_remove("ODEON_STATE").env_remove("ODEON_CONFIG");
         }
@@ -250,27 +280,43 @@ pub(crate) struct LocalHosts {
 }
 
 impl LocalHosts {
-    /// Starts the first agent, creates a join token and starts the other agents. Returns when all are ready.
+    /// Starts the hosts that are already members, or else forms a cluster on the first one. The others then join with a token. Returns
+    /// when all are ready.
     pub(crate) async fn start(plan: &Plan, root: &Path) -> Result<Self, CommandFailure> {
-        let logs = plan.shows_logs.then(|| Logs::new(plan.hides_routine_logs));
-        let mut first = LocalHost::spawn(plan, 1, root, None)?;
-        logs.iter().for_each(|logs| logs.follow(&first.name, first.log()));
-        first.first_ready(|| LocalHost::spawn(plan, 1, root, None)).await?;
-        let client = first.client().await?;
-        let request = request::CreateToken { role: None, ttl_ms: Some(3_600_000), uses: None };
-        let NewToken { token, join, .. } = client.call(request).await?;
-        let mut all = vec![first];
-        let spawn = |number| LocalHost::spawn(plan, number, root, Some((&join, &token)));
-        for number in 2..=plan.hosts {
-            let host = spawn(number)?;
-            logs.iter().for_each(|logs| logs.follow(&host.name, host.log()));
-            all.push(host);
+        for number in 1..=plan.hosts {
+            // Otherwise the log of an earlier run would be shown again. It may not exist.
+            let _ = std::fs::remove_file(root.join(format!("h{number}/agent.log")));
         }
-        for (number, host) in (2..=plan.hosts).zip(&mut all[1..]) {
-            host.first_ready(|| spawn(number)).await?;
+        let logs = plan.shows_logs.then(|| Logs::new(plan.hides_routine_logs));
+        let start_together = async |entries: &[(u8, Entry<'_>)]| {
+            let mut hosts = Vec::new();
+            for (number, entry) in entries {
+                let host = LocalHost::spawn(plan, *number, root, *entry)?;
+                logs.iter().for_each(|logs| logs.follow(&host.name, host.log()));
+                hosts.push((*number, host));
+            }
+            for ((number, entry), (_, host)) in entries.iter().zip(&mut hosts) {
+                host.first_ready(|| LocalHost::spawn(plan, *number, root, *entry)).await?;
+            }
+            Ok::<_, CommandFailure>(hosts)
+        };
+        let members = members_in(root);
+        let addresses = members.iter().map(|number| free_udp(address_of(*number))).collect::<Result<Vec<_>, _>>()?;
+        let rejoin = |(number, own): (&u8, &SocketAddr)| (*number, Entry::Rejoin { own: *own, all: &addresses });
+        let mut hosts = match members.is_empty() {
+            true => start_together(&[(1, Entry::Bootstrap)]).await?,
+            false => start_together(&Vec::from_iter(members.iter().zip(&addresses).map(rejoin))).await?,
+        };
+        let new = Vec::from_iter((1..=plan.hosts).filter(|number| hosts.iter().all(|(started, _)| started != number)));
+        if !new.is_empty() {
+            let request = request::CreateToken { role: None, ttl_ms: Some(3_600_000), uses: None };
+            let NewToken { token, join, .. } = hosts[0].1.client().await?.call(request).await?;
+            let entry = Entry::Join { peer: &join, token: &token };
+            hosts.extend(start_together(&Vec::from_iter(new.into_iter().map(|number| (number, entry)))).await?);
         }
         logs.iter().for_each(Logs::show_all);
-        Ok(Self { all })
+        hosts.sort_by_key(|(number, _)| *number);
+        Ok(Self { all: hosts.into_iter().map(|(_, host)| host).collect() })
     }
 
     /// Stops every agent gracefully; one that does not stop in time is killed.
@@ -312,7 +358,7 @@ fn cannot(verb: &str, path: &Path, error: &std::io::Error) -> CommandFailure {
     CommandFailure::failed(format!("cannot {verb} {}: {error}", path.display()))
 }
 
-/// Where `odeon dev` keeps its hosts, so that `--host NAME` finds them.
+/// Returns the link to the hosts of the latest `odeon dev`, through which `--host NAME` finds them.
 pub(crate) fn dev_directory() -> PathBuf {
     state_directory().unwrap_or_else(|| std::env::temp_dir().join("odeon")).join("dev")
 }
@@ -324,7 +370,7 @@ pub(crate) fn socket_of(host: &str) -> PathBuf {
 
 /// Whether `odeon dev` runs.
 pub(crate) fn dev_runs() -> bool {
-    // An `odeon dev` of an earlier release has no socket of its own.
+    // The agents of one that was killed need a moment to stop.
     [dev_socket(), socket_of("h1")].iter().any(|socket| UnixStream::connect(socket).is_ok())
 }
 

@@ -6,7 +6,7 @@ use std::{net::SocketAddr, path::PathBuf};
 
 /// The message for a host whose log predates a recovery.
 pub const SUPERSEDED: &str = "the cluster's name directory was recovered without this host, so this host's \
-     data is outdated. If that was intended, remove its data directory and join again with a token or the secret";
+     data is outdated. If that was intended, move its data directory aside and join again with a token or the secret";
 
 /// The reason why an agent could not form, join or rejoin its convention (cluster).
 #[derive(Debug, thiserror::Error)]

@@ -6,7 +6,7 @@ use crate::{
     files::kept_in,
     finish_recovery,
     handle::ConventionHandle,
-    identity::{Belonging, DataDir},
+    identity::{Belonging, DataDir, DataDirError},
     membership::{
         admission::{JoinDesk, authority},
         joining,
@@ -236,7 +236,9 @@ async fn check_no_agent_responds(config: &ConventionConfig) -> Result<(), Conven
 
 /// Creates the id and the certificate authority of a new cluster. The name directory is initialized once the Raft group runs.
 pub(super) fn form(data: &DataDir, key: &NodeKey) -> Result<Belonging, ConventionStartError> {
-    let other = |error: &dyn std::fmt::Display| ConventionStartError::Other(error.to_string());
+    if data.has_lost_identity() {
+        return Err(DataDirError::IdentityLost(data.path().to_owned()).into());
+    }
     let convention = ConventionId(random().max(1));
     let now = wall();
     let authority = Authority::create(convention, now).map_err(|error| other(&error))?;
@@ -336,6 +338,10 @@ pub(super) async fn build(
         true => {
             let started = group::start(me, &medium, peers.clone(), version.clone()).await;
             let group = started.map_err(|error| other(&error))?;
+            // This precedes the first vote, so that the loss of the log is always noticed (ID-4).
+            if !belonging.raft && matches!(medium, Medium::File(_)) {
+                data.update(|kept| kept.iter_mut().for_each(|kept| kept.raft = true))?;
+            }
             // Simulated connections have no handshake that could carry the number, so every simulated agent keeps the number 0.
             if let (Some(own), Medium::File(_)) = (recovery_of(&group, belonging.recovery)?, &medium) {
                 recovery.rise(own);

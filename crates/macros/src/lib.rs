@@ -57,7 +57,7 @@ pub fn data(attribute: TokenStream, item: TokenStream) -> TokenStream {
 /// | `durable, transactional` | Undoes such a handler even with `within`, and leaves the fields that are not saved as they are. |
 /// | `durable, upgrade_from = Old` | Also loads states that were saved as `Old`, and converts them with `From<Old>`. |
 /// | `durable, upgrade_from = [V1, V2]` | Converts `V1` into `V2`, and `V2` into the current state. |
-/// | `durable, purge = "note"` | Discards a field that earlier versions saved. Also accepts a list. |
+/// | `durable, purge = "note"` | Discards a field that earlier versions saved. Also accepts a path such as `"owner.phone"`, or a list. |
 /// | `was = "poll.old"` | Declares the type's former name, or a list of former names with the oldest first. |
 /// | `stateless` | Declares that a restart loses nothing, so that the actor can be moved like a durable one. |
 ///

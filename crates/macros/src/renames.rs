@@ -38,7 +38,12 @@ impl Names {
                 names.push(other.clone());
             }
         }
-        names.truncate(if names.len() == 2 && names[0] == names[1] { 1 } else { names.len() });
+        // A `was` with its own name stays, because it asks for the values of a removed field of that name.
+        names.truncate(if names.len() == 2 && names[0] == names[1] && self.former.is_empty() {
+            1
+        } else {
+            names.len()
+        });
         names
     }
 

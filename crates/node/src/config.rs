@@ -268,9 +268,6 @@ impl AgentConfig {
         let Some(Bind { address, .. }) = self.http else { return Ok(()) };
         match (&self.http_token_file, &self.http_cert, &self.http_key) {
             (None, ..) if !address.ip().is_loopback() => Err(ConfigError::HttpToken(address)),
-            (None, ..) if self.http_read_token_file.is_some() => {
-                Err(ConfigError::Needs("--http-read-token-file", "--http-token-file"))
-            }
             (_, Some(_), None) => Err(ConfigError::Needs("--http-cert", "--http-key")),
             (_, None, Some(_)) => Err(ConfigError::Needs("--http-key", "--http-cert")),
             _ => Ok(()),
@@ -417,7 +414,6 @@ mod tests {
         check(|config| config.name = "two words".into(), "host name");
         check(|config| config.name.clear(), "host name");
         check(|config| config.http_cert = Some("cert".into()), "--http-key");
-        check(|config| config.http_read_token_file = Some("token".into()), "needs --http-token-file");
         check(|config| config.expect = Some(3), "--secret-file");
         check(|config| (config.expect, config.bootstrap) = (Some(3), true), "--bootstrap");
         for expect in [0, 1, SEEDS_MAX + 1] {

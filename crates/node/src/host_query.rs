@@ -3,6 +3,7 @@
 use odeon_cluster::rebalance::WorkOffer;
 use odeon_protocol::{
     Direct,
+    activity::JsonArgs,
     api::{HostResources, ListQuery, Problem, RecentQuery},
     workflow::UnixMillis,
 };
@@ -22,6 +23,8 @@ pub(crate) enum HostQuery {
     Troupes,
     Types,
     DescribeTypes(Option<String>),
+    /// Answered like the worker's query of that name.
+    ConvertArgs(JsonArgs),
     /// The details of the instance at `place`, and the failures of `actor`.
     Inspect {
         actor: String,

@@ -327,6 +327,12 @@ impl Error {
         self.words().0
     }
 
+    /// Describes the kind without any detail of this error, so that it can be shown to anyone.
+    #[cfg(feature = "axum")]
+    pub(crate) fn summary(&self) -> &'static str {
+        if matches!(self, Self::Other(_)) { "internal error" } else { self.words().1 }
+    }
+
     /// Returns the kind and the prefix of the `Display` output.
     fn words(&self) -> (&'static str, &'static str) {
         match self {

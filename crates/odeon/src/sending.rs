@@ -7,7 +7,7 @@ use crate::{
         deadlocks::{self, DeadlockQuery, SLOW_AFTER},
         envelope::{AskPath, TellPath},
         reply::{self, AnySlot, AskFacts, SlotOf},
-        saves::sends::{self, AskTurn},
+        saves::sends::AskTurn,
         timers::{Alarm, Expire},
         workflow::Builtin,
     },
@@ -111,7 +111,7 @@ impl<'a, M: Message> Tell<'a, M> {
         }
         let Some(message) = self.message.take() else { return Ok(()) };
         let envelope = self.by.envelope(message, origin(self.to));
-        match sends::push(self.to, envelope, false, None) {
+        match self.to.push_or_hold(envelope, false, None) {
             Ok(()) => Ok(()),
             Err(SendRefusal::Full(envelope, _)) => Err(full(self.to, envelope)),
             Err(SendRefusal::Refused(error, envelope)) => Err(given_back(error, envelope)),
@@ -124,6 +124,7 @@ fn take_unsent<M>(message: &mut Option<M>) -> M {
     message.take().expect("the message was already sent")
 }
 
+#[inline]
 fn origin(to: &RawRef) -> MessageOrigin {
     to.system().map_or(MessageOrigin::NOBODY, |system| current::origin(system, to.starts()))
 }
@@ -166,7 +167,7 @@ impl<M: Message> Tell<'_, M> {
             },
             (None, None) => return Poll::Pending,
         };
-        let Err(kept) = sends::push(self.to, envelope, false, Some((&mut key, cx.waker()))) else {
+        let Err(kept) = self.to.push_or_hold(envelope, false, Some((&mut key, cx.waker()))) else {
             return Poll::Ready(Ok(()));
         };
         self.waiting.get_or_insert_default().room.key = key;
@@ -362,7 +363,7 @@ impl<A, M: Message> Future for Ask<A, M> {
 #[inline(never)]
 fn take_turn(envelope: &Envelope) -> Option<Box<WaitingMessage>> {
     let is_from_user = match envelope.get::<Builtin>() {
-        Some(Builtin(request)) => matches!(request, WorkflowRequest::Keyed { .. } | WorkflowRequest::Wake),
+        Some(Builtin(request)) => matches!(request, WorkflowRequest::Keyed { .. } | WorkflowRequest::Start),
         None => !envelope.is::<WatchRequest>() && !envelope.is::<DeadlockQuery>(),
     };
     let turn = is_from_user.then(AskTurn::take)??;

@@ -49,6 +49,7 @@ impl Access {
             Command::Links | Command::CloseLink { .. } | Command::LogLevel { .. } => Self::Admin,
             Command::States { .. } | Command::ShowState { .. } | Command::ImportState(_) => Self::Admin,
             Command::Rows { .. } | Command::Pages { .. } | Command::OpenCut | Command::CloseCut { .. } => Self::Admin,
+            Command::CheckImport(_) => Self::Admin,
             Command::BeginImport(_) | Command::EndImport | Command::AdoptStore { .. } => Self::Admin,
             #[cfg(feature = "next-level")]
             Command::Note { .. } => Self::Admin,

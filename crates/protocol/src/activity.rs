@@ -104,6 +104,18 @@ impl ActorActivity {
     }
 }
 
+/// The arguments with which an operator creates an actor.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct JsonArgs {
+    /// The actor's type.
+    pub type_name: String,
+    /// The arguments.
+    pub json: String,
+}
+
+/// The arguments as a program would have sent them, with their shape, or why they are invalid.
+pub type ConvertedArgs = Result<Vec<u8>, String>;
+
 /// A question to a worker.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -114,6 +126,8 @@ pub enum WorkerQuery {
     Actors(ListQuery),
     /// Answered by a list of [`TypeDetail`](crate::api::TypeDetail)s, for this type or for all types.
     Types(Option<String>),
+    /// Answered by [`ConvertedArgs`], or `null` if the worker lacks the type.
+    ConvertArgs(JsonArgs),
     /// Saves the pending changes. Answered by a list of [`UnsavedStates`].
     Unsaved {
         /// One actor, or `None` for all.

@@ -22,7 +22,7 @@ use crate::{
     address::{Address, Direct},
     counts::Counts,
     dead_letter::DeadLetter,
-    deployment::ShapeSample,
+    deployment::{ShapeSample, StateTrial},
     host::HostInfo,
     id::{Boot, ConventionId, NodeId, Serial, WorkerId},
     reason::{ExitCause, Reason},
@@ -265,6 +265,13 @@ pub enum ToAgent {
         /// Echoed in the reply.
         request: u64,
     },
+    /// The answer to [`FromAgent::TryStates`].
+    TriedStates {
+        /// Copied from the request.
+        request: u64,
+        /// One result for each state.
+        trials: Vec<StateTrial>,
+    },
 }
 
 /// A control message from an agent to a worker or client.
@@ -472,6 +479,15 @@ pub enum FromAgent {
     Sealed {
         /// Copied from the request.
         request: u64,
+    },
+    /// Load these states without starting an actor or saving anything. Answered by [`ToAgent::TriedStates`].
+    TryStates {
+        /// Echoed in the reply.
+        request: u64,
+        /// The type of their actors.
+        type_name: String,
+        /// The states.
+        states: Vec<StateBytes>,
     },
 }
 

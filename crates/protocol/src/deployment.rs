@@ -3,7 +3,7 @@
 use crate::{
     hash::fnv1a_from,
     id::{Boot, NodeId},
-    shape::{FieldDefault, Shape},
+    shape::{FieldDefault, HiddenFields, Shape},
     state::{StateBytes, hex},
 };
 use serde::{Deserialize, Serialize};
@@ -136,7 +136,10 @@ pub struct DeployRequest {
     pub upload: Option<u32>,
     pub requires: Option<String>,
     pub args: Option<Vec<String>>,
-    pub env: Option<BTreeMap<String, String>>,
+    /// The variables that change. `None` removes one.
+    pub env: BTreeMap<String, Option<String>>,
+    /// Whether the variables that `env` does not name are removed.
+    pub clears_env: bool,
     pub listen: Option<BTreeMap<String, String>>,
     pub memory: Option<u64>,
     /// The host that switches first.
@@ -152,6 +155,17 @@ pub struct DeployRequest {
     pub discard_unsaved: bool,
     /// The user who makes the request.
     pub user: Option<String>,
+}
+
+/// The result of loading a stored state without an actor, and without saving it.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum StateTrial {
+    /// It loads. For the first such state of a request, this is the state as it would be saved, if that is known.
+    Loaded(Option<StateBytes>),
+    /// It does not load, for this reason.
+    Failed(String),
+    /// Only an actor that has started can load it.
+    NeedsStart,
 }
 
 /// A value that one version of an actor type serializes, with which another version checks its compatibility.
@@ -229,6 +243,8 @@ pub struct TypeDescription {
     pub aliases: Vec<String>,
     /// Its arguments.
     pub args: DescribedShape,
+    /// The names of the parameters of a Python constructor. Several arguments are stored as a tuple, which has no names.
+    pub parameters: Vec<String>,
     /// Its state, if it is durable.
     pub state: Option<StateDescription>,
     /// The messages that it accepts.
@@ -244,6 +260,10 @@ pub struct StateDescription {
     pub upgrades: Vec<DescribedShape>,
     /// The fields in `purge`.
     pub purged: Vec<String>,
+    /// The fields that only an export shows.
+    pub hidden: HiddenFields,
+    /// The paths of the fields of rows whose default differs each time, as a random id does.
+    pub computed_in_rows: Vec<String>,
 }
 
 /// A message that an actor type accepts.
@@ -257,6 +277,8 @@ pub struct MessageDescription {
     pub shape: DescribedShape,
     /// Its reply.
     pub reply: DescribedShape,
+    /// The items of its reply, if that is a stream.
+    pub item: Option<DescribedShape>,
 }
 
 /// A shape, and which of its fields have a default. A field is identified by the offset of its name.

@@ -14,6 +14,11 @@ pub const TYPE_OWNED: &str = "belongs to the deployment ";
 /// The words after the name of the producer in [`FailureDetail::StreamInterrupted`].
 pub const STREAM_INTERRUPTED: &str = "stopped or moved before the stream was complete";
 
+/// Begins the last line of [`FailureDetail::Raised`]. `python/odeon/_raised.py` writes it.
+const RAISED: &str = "\nraised: ";
+/// Comes before the classes in that line if the handler was undone.
+const UNDONE: &str = "#undone,";
+
 /// The specific cause of a failure.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FailureDetail<'a> {
@@ -36,14 +41,37 @@ pub enum FailureDetail<'a> {
         /// The other deployment.
         owner: &'a str,
     },
+    /// A Python handler has raised an exception that its message declares.
+    Raised {
+        /// The text before the class.
+        summary: &'a str,
+        /// The name of the exception's class.
+        class: &'a str,
+        /// Its attributes as a JSON object, which may be cut off.
+        data: &'a str,
+        /// Whether all changes of the handler were undone.
+        is_undone: bool,
+    },
 }
 
 impl<'a> FailureDetail<'a> {
+    /// Records in the text of a declared exception that its handler was undone.
+    pub fn mark_as_undone(text: &mut String) {
+        if let Some(at) = text.rfind(RAISED) {
+            text.insert_str(at + RAISED.len(), UNDONE);
+        }
+    }
+
     /// Decodes the reason and the text of a failure. Returns `None` if they show no specific cause.
     #[must_use]
     pub fn of(reason: Reason, text: &'a str) -> Option<Self> {
         match reason {
             Reason::Unsupported if text.ends_with(NOT_PERMITTED) => Some(Self::NotPermitted),
+            Reason::Failed if let Some((summary, line)) = text.rsplit_once(RAISED) => {
+                let (classes, data) = line.split_once(' ').unwrap_or((line, ""));
+                let class = classes.trim_start_matches(UNDONE).split(',').next().unwrap_or_default();
+                Some(Self::Raised { summary, class, data, is_undone: classes.starts_with(UNDONE) })
+            }
             Reason::StartFailed if text.contains(KEY_REJECTED) => Some(Self::KeyRejected),
             // These words are serde's.
             Reason::Protocol if text.contains("unknown variant") => Some(Self::UnknownRequest),

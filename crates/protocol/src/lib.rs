@@ -11,6 +11,7 @@
 //! | [`reason`] | the reasons for returned messages and actor exits |
 //! | [`erase`] | helpers that reduce the amount of generic code |
 //! | [`failure_detail`] | the causes of failures that a reason alone does not distinguish |
+//! | [`checked_json`] | JSON files with a checksum |
 //! | [`duration`] | the text form of a duration |
 //! | [`capability`] | the text form of a capability's value |
 //! | [`control`] | messages between a worker or client and its agent |
@@ -43,8 +44,11 @@ pub mod api;
 mod backoff;
 pub mod bundle;
 pub mod capability;
+pub mod checked_json;
 pub mod control;
 pub mod counts;
+#[doc(hidden)]
+pub mod damage;
 pub mod dead_letter;
 pub mod deployment;
 pub mod directory;

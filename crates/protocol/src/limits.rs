@@ -48,6 +48,10 @@ const _: () = assert!(
 const _: () = assert!(STATE_REQUEST_BYTES + SAVE_BYTES_MAX < CONTROL_BYTES_MAX, "every save must fit into a request");
 /// The maximum total size of the states that wait in one agent to be saved.
 pub const STATES_WAITING_BYTES: usize = 128 << 20;
+/// The size of those states above which an agent no longer keeps committed saves for a replica that is slower than the quorum.
+pub const STATES_LINGERING_BYTES: usize = 48 << 20;
+/// The size of the loaded states that wait in one agent for their quorum or their write-back, above which further loads wait.
+pub const STATES_LOADING_BYTES: usize = 8 << 20;
 /// The maximum number of saves and loads in one request to a replica.
 pub const STATE_REQUESTS_MAX: usize = 2000;
 /// The size limit of the states in one request to a replica. One state may exceed it.
@@ -55,7 +59,7 @@ pub const STATE_REQUEST_BYTES: usize = 4 << 20;
 /// The size limit of a page of states that another host reads. The last state of a page may exceed it.
 pub const STATE_PAGE_BYTES: usize = 1 << 20;
 /// The total size of the saves that one process may have in flight. Further saves wait.
-pub const STATES_SAVING_BYTES: usize = 32 << 20;
+pub const STATES_SAVING_BYTES: usize = 16 << 20;
 
 /// The maximum size of a table's encoded key.
 pub const TABLE_KEY_BYTES_MAX: usize = 4 << 10;
@@ -87,6 +91,8 @@ pub const TABLE_READ_ATTEMPTS: u32 = 100;
 pub const TABLE_CACHE_BYTES: usize = 32 << 20;
 /// The number of flushes that one process runs at a time.
 pub const TABLE_FLUSHES_AT_ONCE: usize = 32;
+/// The size of the buffers that one process flushes at a time. Its agent holds their pages until they are committed.
+pub const TABLE_FLUSHING_BYTES: usize = 8 << 20;
 
 /// The maximum size of a frame's body.
 pub const BODY_BYTES_MAX: usize = 64 << 20;

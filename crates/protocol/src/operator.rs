@@ -311,12 +311,18 @@ pub enum OperatorCommand {
         /// Leave the states out.
         #[serde(default)]
         without_states: bool,
+        /// Accept a backup that may lack committed states and names.
+        #[serde(default)]
+        without_quorum: bool,
     },
     /// Begin a backup that the caller fetches with [`Self::ReadBackup`]. The reply is the id of its stream.
     #[serde(rename = "backup stream")]
     StreamBackup {
         /// Leave the states out.
         without_states: bool,
+        /// Accept a backup that may lack committed states and names.
+        #[serde(default)]
+        without_quorum: bool,
     },
     /// The next part of a backup's stream.
     #[serde(rename = "backup read")]
@@ -368,6 +374,9 @@ pub enum OperatorCommand {
         /// Its id.
         cut: u64,
     },
+    /// Check that a state can be imported, and that the current build can load it. The reply has the detailed shape of the rows of each table.
+    #[serde(rename = "state import check")]
+    CheckImport(ImportedState),
     /// Check that a state can be imported, and return the epoch under which its tables have to be written.
     #[serde(rename = "state import begin")]
     BeginImport(ImportedState),
@@ -414,6 +423,9 @@ pub struct ImportedState {
     /// Kill a running actor, so that it restarts with this state.
     #[serde(default)]
     pub replace: bool,
+    /// Accept a state that the current build would not read in full.
+    #[serde(default)]
+    pub allow_data_loss: bool,
     /// The result of [`OperatorCommand::BeginImport`], if the state has tables.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub epoch: Option<u64>,

@@ -110,6 +110,8 @@ pub enum ReplicaCommand {
     EndImport,
     /// Precedes the first page of a table. It only raises the level, because older agents would take pages for actors.
     UseTables,
+    /// Makes lookups of names without a record search the store, because an import has stored an actor without one.
+    OpenArchive,
 }
 
 /// How much of the store a replica has.

@@ -88,6 +88,12 @@ impl StateSave {
         crate::workflow::due_of(&self.state.as_ref()?.0)
     }
 
+    /// Returns whether it has the state of an actor, unlike a tombstone or a placeholder.
+    #[must_use]
+    pub fn has_actor(&self) -> bool {
+        self.state.as_ref().is_some_and(|state| !crate::workflow::is_placeholder(&state.0))
+    }
+
     /// Returns its approximate size on the wire and in memory.
     #[must_use]
     pub fn bytes(&self) -> usize {
@@ -184,6 +190,8 @@ pub struct StateRecord {
     pub save: Option<StateSave>,
     /// The state's size; a list leaves the state itself out.
     pub bytes: u64,
+    /// Whether the state is a [placeholder](crate::workflow::is_placeholder).
+    pub is_placeholder: bool,
 }
 
 /// The database that stores a cluster's states instead of its hosts, as recorded in the directory.

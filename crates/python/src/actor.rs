@@ -73,10 +73,14 @@ impl PythonInstance {
     fn on_message(&self, py: Python<'_>, message: &DynamicMessage, scope: &Scope) -> PyResult<Progress> {
         let Handler { message: MessageType { body, reply, .. }, function, is_inline, validate, .. } =
             self.class.handler(message.kind)?;
-        let (function, decoded) = (function.bind(py), body.decode(py, &message.bytes, Some(&self.connection)));
+        let fields = match message.fields() {
+            Ok(fields) => fields,
+            Err(why) => return Ok(Progress::Done(Err(Failure::Invalid(why.text())))),
+        };
+        let (function, decoded) = (function.bind(py), body.decode(py, &fields, Some(&self.connection)));
         let message = match &message.json {
             None => decoded?,
-            Some(json) => match decoded.and_then(|decoded| validate.bind(py).call1((decoded, &json[..]))) {
+            Some(json) => match decoded.and_then(|decoded| validate.bind(py).call1((decoded, &json.text[..]))) {
                 Ok(valid) => valid,
                 Err(why) => return Ok(Progress::Done(Err(Failure::Invalid(why.value(py).to_string())))),
             },

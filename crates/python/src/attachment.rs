@@ -49,8 +49,8 @@ impl Attachment {
     }
 
     /// Returns the number of messages in the mailboxes of the worker's own actors.
-    fn waiting(&self) -> PyResult<u64> {
-        Ok(self.0.get()?.system().0.stats().waiting)
+    fn waiting(&self) -> PyResult<usize> {
+        Ok(self.0.get()?.queued_messages())
     }
 
     /// The result has the name, incarnation, state and role of each host.

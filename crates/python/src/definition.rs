@@ -1,7 +1,7 @@
 //! Defines message and actor types. The Python package has already inspected and checked their classes.
 
 use crate::{
-    actor::{Class, Handler, PythonInstance},
+    actor::{Class, Handler, PythonInstance, attached},
     codec::Codec,
     errors::Seconds,
     table::Table,
@@ -93,6 +93,8 @@ struct ActorOptions {
 struct Definition {
     options: ActorOptions,
     args: Codec,
+    parameters: Vec<String>,
+    finish_args: Py<PyAny>,
     handlers: Vec<Handler>,
     tasks: Vec<TaskFunction>,
     hooks: Py<PyAny>,
@@ -130,6 +132,8 @@ pub(crate) struct State {
     pub(crate) get: Py<PyAny>,
     pub(crate) load: Py<PyAny>,
     tables: Py<PyAny>,
+    pub(crate) blank_for_trial: Py<PyAny>,
+    pub(crate) needs_start: Py<PyAny>,
 }
 
 impl State {
@@ -161,7 +165,8 @@ pub(crate) struct ActorType {
 impl ActorType {
     #[new]
     fn new(py: Python<'_>, definition: Definition) -> PyResult<Self> {
-        let Definition { options, args, handlers, tasks, hooks, state, instantiate } = definition;
+        let Definition { options, args, parameters, finish_args, handlers, tasks, hooks, state, instantiate } =
+            definition;
         args.check_sendable()?;
         let class: &'static Class = Box::leak(Box::new(Class { args, handlers, state, instantiate }));
         let handler =
@@ -172,6 +177,10 @@ impl ActorType {
             name: options.name.leak(),
             former_names: leak_all(options.was),
             args: args.ty,
+            parameters,
+            finish_args: Box::new(move |args, json| {
+                attached(|py| finish_args.call1(py, (&args[..], json))?.extract(py))
+            }),
             handlers: class.handlers.iter().map(handler).collect(),
             tasks: tasks.into_iter().map(TaskFunction::for_runtime).collect(),
             async_hooks: AsyncHooks { stopping: true, returned: true, child_exited: true },
@@ -192,7 +201,7 @@ impl ActorOptions {
         options.requires(self.requires.clone().leak())
     }
 
-    fn for_state(&self, state: &State) -> StateDefinition {
+    fn for_state(&self, state: &'static State) -> StateDefinition {
         StateDefinition {
             state: state.codec.ty,
             upgrade_from: state.earlier.iter().map(|earlier| earlier.ty).collect(),
@@ -203,6 +212,7 @@ impl ActorOptions {
             idle: self.idle.map(Into::into),
             expire: self.expire.map(Into::into),
             has_unsaved_fields: state.has_unsaved_fields,
+            blank: state,
         }
     }
 }

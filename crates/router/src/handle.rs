@@ -142,6 +142,12 @@ impl RouterHandle {
         })
     }
 
+    /// Returns the bytes that are queued for a process, without its large messages, which delay nothing else.
+    pub fn unread_bytes(&self, process: WorkerId) -> usize {
+        let unread = |outbox: &Outbox| outbox.queued().saturating_sub(outbox.large().0);
+        self.with(|router| router.outbox(process).map_or(0, unread))
+    }
+
     /// Sends a control message to every process.
     pub fn control_all(&self, message: &FromAgent) {
         self.with(|router| router.control_all(message));
@@ -371,15 +377,16 @@ async fn serve(
     };
     let inlet = Inlet::new(outbox.clone(), gate);
     let mut reading = Box::pin(read(state, process, Paced { reader, pace }, inlet));
-    tokio::select! {
+    let written = tokio::select! {
         why = &mut reading => return why,
         () = deaf.notified() => {
             return Some(format!("the process is not reading its messages ({} MiB are queued)", outbox.queued() >> 20));
         }
         // The process may have exited while its last frames are still in flight, so continue to read below.
-        _ = write_frames(outbox, writer) => {}
-    }
-    time::timeout(FINAL_READ_WAIT, reading).await.unwrap_or(None)
+        written = write_frames(outbox, writer) => written,
+    };
+    let write_failure = |_| written.err().map(|error| format!("cannot write to the process: {error}"));
+    time::timeout(FINAL_READ_WAIT, reading).await.unwrap_or_else(write_failure)
 }
 
 async fn read(

@@ -1,6 +1,6 @@
 //! A replica's files while no agent runs: inspected by `odeon recover`, and written by `odeon restore`.
 
-use super::engine::{Engine, EngineError, Snapshot};
+use super::engine::{self, Engine, EngineError, Snapshot};
 use crate::StoreError;
 use odeon_cluster::{
     states::{Condition, ReplicaMark, StateSave},
@@ -22,17 +22,26 @@ pub struct StoredReplica {
     pub states: u64,
     /// When its newest state was saved, in seconds since 1970.
     pub last_saved: Option<u64>,
+    /// The highest epoch that it knows of.
+    pub last_epoch: u64,
     /// Why it cannot be read, or what it has lost.
     pub problem: Option<String>,
     /// The ranges of keys that its tables lack. A replica is repaired name by name, so it may have a root without its pages.
     pub lost_rows: Vec<String>,
 }
 
+/// Returns the cluster that a replica belongs to, if its file exists and can be read.
+pub fn owner_of(medium: &Medium) -> Option<ConventionId> {
+    medium.size()?;
+    engine::owner_of(medium).ok()?
+}
+
 /// Describes the replica, or returns `None` if there is none.
 pub fn inspect(medium: &Medium, convention: ConventionId) -> Option<StoredReplica> {
     medium.size()?;
     let describe = |engine: Engine| {
-        let (totals, problem) = (engine.totals(), engine.loss().map(str::to_owned));
+        let totals = engine.totals();
+        let problem = engine.loss().map(|loss| loss.to_string());
         let states = totals.states().count;
         let last_saved = (states > 0).then_some(totals.last_saved);
         let lost_rows =
@@ -41,6 +50,7 @@ pub fn inspect(medium: &Medium, convention: ConventionId) -> Option<StoredReplic
             was_complete: engine.mark().condition.was_complete(),
             states,
             last_saved,
+            last_epoch: totals.last_epoch,
             problem,
             lost_rows,
         };

@@ -8,7 +8,8 @@ pub(crate) type Outcome<T> = Result<T, PostgresFault>;
 
 const CHECK_SERVER: &str = "Check that Postgres is running, and read its log";
 const CHECK_PASSWORD: &str = "Check the user and password in the URL, PGPASSWORD or ~/.pgpass (which needs mode 0600)";
-const CHECK_TLS: &str = "Check sslmode, sslrootcert, sslcert and sslkey, or their PGSSL* variables";
+const CHECK_TLS: &str = "Check sslmode, sslrootcert, sslcert and sslkey, or their PGSSL* variables. By default, a server on \
+    another machine needs verified TLS. To send the password and the states in plain text, set sslmode=disable";
 const CHECK_LOAD: &str = "Check whether the server is overloaded, waits for a synchronous standby, \
     or has a session that locks odeon_states";
 const NAME_PRIMARY: &str = "Put the primary in the URL, or list all servers separated by commas";

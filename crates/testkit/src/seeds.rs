@@ -72,7 +72,7 @@ where
 /// seed pass, the search continues, and the test prints the new seed.
 const fn recorded_seed(fault: Fault) -> u64 {
     match fault {
-        Fault::AnswerBeforeSave => 181,
+        Fault::AnswerBeforeSave => 194,
         Fault::AnswersGivenUp => 116,
         Fault::DedupeOff => 79,
         Fault::DeliverBeforeSave => 35,
@@ -83,6 +83,7 @@ const fn recorded_seed(fault: Fault) -> u64 {
         Fault::NoFence => 6,
         Fault::ReleaseBeforeSave => 5,
         Fault::ResendToNewerBoot => 164,
+        Fault::SendBeforeSave => 21,
         Fault::TaskBeforeSave => 9,
         _ => 0,
     }

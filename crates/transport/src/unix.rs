@@ -62,7 +62,7 @@ pub async fn connect(path: &Path) -> io::Result<UnixStream> {
     Ok(stream)
 }
 
-/// Listens at `path`, with access for the owner and the group (0660). Replaces a stale socket whose process has exited.
+/// Listens at `path`, with access for the owner alone. Replaces a stale socket whose process has exited.
 ///
 /// # Errors
 /// Fails if another process listens at the path, or if the path cannot be used.
@@ -86,7 +86,7 @@ pub fn listen(path: &Path) -> io::Result<UnixListener> {
     // Set the permissions before the rename, so that no unauthorized client can connect in between.
     let _ = fs::remove_file(&fresh);
     let listener = UnixListener::bind(&fresh)?;
-    fs::set_permissions(&fresh, fs::Permissions::from_mode(0o660))?;
+    fs::set_permissions(&fresh, fs::Permissions::from_mode(0o600))?;
     fs::rename(&fresh, path)?;
     Ok(listener)
 }

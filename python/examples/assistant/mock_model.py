@@ -7,10 +7,12 @@ from contextlib import suppress
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
 
 Messages = list[dict[str, str]]
+# Tokens and whole choices, or else an HTTP status, which may come with the value of `Retry-After`.
+Answer = Iterable[str | dict[str, object]] | int | tuple[int, str]
 
 
-def server(port: int, answer: Callable[[Messages], Iterable[str] | int]) -> ThreadingHTTPServer:
-    """`answer` returns tokens or an HTTP status. If it raises `ConnectionError`, the response is cut off."""
+def server(port: int, answer: Callable[[Messages], Answer]) -> ThreadingHTTPServer:
+    """If `answer` raises `ConnectionError`, the response is cut off."""
 
     class Completions(BaseHTTPRequestHandler):
         def do_POST(self) -> None:
@@ -18,12 +20,17 @@ def server(port: int, answer: Callable[[Messages], Iterable[str] | int]) -> Thre
             tokens = answer(request["messages"]) if self.path == "/v1/chat/completions" else 404
             if isinstance(tokens, int):
                 return self.send_error(tokens)
+            if isinstance(tokens, tuple):
+                self.send_response(int(tokens[0]))
+                self.send_header("Retry-After", str(tokens[1]))
+                return self.end_headers()
             self.send_response(200)
             self.send_header("Content-Type", "text/event-stream")
             self.end_headers()
             with suppress(ConnectionError):
                 for token in tokens:
-                    chunk = {"choices": [{"index": 0, "delta": {"content": token}, "finish_reason": None}]}
+                    choice = token if isinstance(token, dict) else {"delta": {"content": token}}
+                    chunk = {"choices": [{"index": 0, "finish_reason": None, **choice}]}
                     self.wfile.write(f"data: {json.dumps(chunk, ensure_ascii=False)}\n\n".encode())
                 self.wfile.write(b"data: [DONE]\n\n")
 

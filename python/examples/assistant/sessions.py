@@ -92,10 +92,13 @@ class Session(odeon.Actor, name="assistant.session", durable=True):
     async def complete(call: Complete, task: odeon.Task) -> Completed:
         session, answer = task.system.named(Session, call.session), ""
         async with aclosing(model.tokens(await task.shared(model.open_client), call.messages)) as tokens:
-            async for token in tokens:
-                if len(answer := answer + token) > ANSWER_CHARS_MAX:
-                    return Completed(answer[:ANSWER_CHARS_MAX], "the answer is too long, so its end is missing")
-                await session.tell(Drafted(call.number, answer))
+            try:
+                async for token in tokens:
+                    if len(answer := answer + token) > ANSWER_CHARS_MAX:
+                        return Completed(answer[:ANSWER_CHARS_MAX], "the answer is too long, so its end is missing")
+                    await session.tell(Drafted(call.number, answer))
+            except model.Incomplete as ending:
+                return Completed(answer, str(ending))
         return Completed(answer)
 
     def completed(self, outcome: Completed | odeon.TaskFailed) -> None:

@@ -5,6 +5,7 @@ Its messages and its state have the names and fields of the Rust example, so eac
 
 from __future__ import annotations
 
+import logging
 import os
 import re
 import uuid
@@ -159,7 +160,8 @@ class Api:
 
 async def report_error(_: Any, reply: Any, error: odeon.Error, *args: Any, **kwargs: Any) -> None:
     reply.status = error.http_status if error.http_status in (429, 504) else 503
-    reply.media = {"error": {"kind": error.kind, "message": str(error), "may_have_run": error.may_have_run}}
+    logging.getLogger("poll").warning("a request failed: %s", error)
+    reply.media = {"error": {"kind": error.kind, "message": "the request failed", "may_have_run": error.may_have_run}}
 
 
 async def serve(system: odeon.System) -> None:

@@ -14,7 +14,7 @@ The same files always give the same bytes, so deploying an unchanged program cha
 import tempfile
 from pathlib import Path
 
-from . import archive, dependencies, files, ignored
+from . import archive, dependencies, files
 from .errors import BundleError
 from .project import Project
 
@@ -40,4 +40,3 @@ def build(source: Path, output: Path, *, with_dependencies: bool = True) -> None
             entries["module"] = scratch / "module"
             entries["module"].write_text(f"{entry.root}\n{entry.module}\n{entry.function}", encoding="utf-8")
         archive.write(entries, output)
-        ignored.warn(project.folder, [name for name in project.files if f"app/{name}" in entries], scratch)

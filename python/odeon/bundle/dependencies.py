@@ -28,6 +28,8 @@ class Dependencies:
     lines: list[str]
     # Set if the lines alone do not determine the packages.
     uv_project: uv.UvProject | None = None
+    # The setting because of which uv has to install the lines, if there is one.
+    needs_uv: str | None = None
 
 
 def install(dependencies: Dependencies, project: Path, scratch: Path) -> Path:
@@ -41,19 +43,21 @@ def install(dependencies: Dependencies, project: Path, scratch: Path) -> Path:
     else:
         listed = scratch / "requirements.txt"
         listed.write_text("\n".join(requirements.with_local_odeon(lines, wheel)) + "\n", encoding="utf-8")
-        command = [*_installer(), "--quiet", "--target", str(site), "--requirement", str(listed)]
+        command = [*_installer(dependencies.needs_uv), "--quiet", "--target", str(site), "--requirement", str(listed)]
         if subprocess.run(command, cwd=project, stdin=subprocess.DEVNULL, check=False).returncode != 0:
             raise BundleError(f"the dependencies of {project} cannot be installed. See the installer's output above")
     _remove_local_details(site)
     return site
 
 
-def _installer() -> list[str]:
-    if importlib.util.find_spec("pip"):
+def _installer(needs_uv: str | None) -> list[str]:
+    if not needs_uv and importlib.util.find_spec("pip"):
         options = ["--no-compile", "--no-warn-conflicts", "--disable-pip-version-check", "--root-user-action=ignore"]
         return [sys.executable, "-P", "-m", "pip", "install", *options]
     if program := uv.find():
         return [program, "pip", "install", "--python", sys.executable, "--link-mode=copy"]
+    if needs_uv:
+        raise BundleError(f"{needs_uv} needs uv, which was not found. Install uv")
     raise BundleError(f"neither pip nor uv is installed. Run `{sys.executable} -m ensurepip`")
 
 

@@ -10,14 +10,17 @@ processes of a worker with each other, and with the agent that removes unused fo
 
 import atexit
 import fcntl
+import hashlib
 import importlib.util
 import os
 import pkgutil
 import shutil
 import site
 import sys
+import sysconfig
 import tempfile
 import types
+import venv
 import zipfile
 from pathlib import Path
 
@@ -64,7 +67,7 @@ def unpack_once(bundle: Path, folder: Path) -> None:
 
 
 def remove_contents(folder: Path) -> None:
-    for part in ("app", "site"):
+    for part in ("app", "site", "interpreters"):
         shutil.rmtree(folder / part, ignore_errors=True)
 
 
@@ -73,6 +76,19 @@ def unpack_temporarily(bundle: Path) -> Path:
     atexit.register(lambda: shutil.rmtree(folder, ignore_errors=True) if os.getpid() == owner else None)
     extract(bundle, folder)
     return folder
+
+
+def own_interpreter(folder: Path, paths: list[str]) -> str:
+    """Returns an interpreter that imports from `paths`, so that `sys.executable -m MODULE` finds the dependencies."""
+    home = folder / "interpreters" / hashlib.sha256(ascii([sys.executable, paths]).encode()).hexdigest()[:16]
+    listing = Path(sysconfig.get_path("purelib", "venv", {"base": str(home)})) / "bundle.pth"
+    descriptor = lock(folder / "script", fcntl.LOCK_EX)
+    if not listing.exists():
+        venv.create(home, clear=True, symlinks=True)
+        (home / "paths").write_text("".join(f"import site; site.addsitedir({path!a})\n" for path in paths))
+        (home / "paths").rename(listing)
+    os.close(descriptor)
+    return str(home / "bin" / "python")
 
 
 def run(folder: Path) -> None:
@@ -94,9 +110,12 @@ def run(folder: Path) -> None:
     # `runpy` would restore the previous `__main__` before other threads and exit handlers have finished.
     module = sys.modules["__main__"] = types.ModuleType("__main__")
     module.__file__ = str(script)
+    name = function = ""
     if (folder / "module").exists():
         root, name, function = (folder / "module").read_text(encoding="utf-8").split("\n")
         sys.path[0] = str(folder / "app" / root)
+    sys.executable = own_interpreter(folder, sys.path)
+    if name:
         module.__spec__, module.__package__ = importlib.util.find_spec(name), name.rpartition(".")[0]
         if function:
             sys.exit(pkgutil.resolve_name(f"{name}:{function}")())

@@ -38,8 +38,8 @@ class Table:
         return value
 
 
-def of_folder(folder: Path) -> Table:
-    path = folder / "pyproject.toml"
+def of_folder(folder: Path, name: str = "pyproject.toml") -> Table:
+    path = folder / name
     try:
         return Table(str(path), tomllib.loads(path.read_text(encoding="utf-8-sig")) if path.exists() else {})
     except ValueError as error:

@@ -1,9 +1,7 @@
 """Decides which script, files and requirements make up a program."""
 
-import posixpath
 import sys
 from dataclasses import dataclass
-from fnmatch import fnmatchcase
 from pathlib import Path
 from typing import Self
 
@@ -12,10 +10,9 @@ from .dependencies import Dependencies
 from .entry import Entry, of_folder
 from .errors import BundleError
 from .files import Files, imported_by, walk
+from .selection import Selection
 from .uv import UvProject
 
-# A folder with one of these is a virtualenv, a conda environment, or a cache such as Cargo's `target`.
-FOLDER_MARKERS = ("pyvenv.cfg", "conda-meta", "CACHEDIR.TAG")
 UNREAD_LOCKS = ("poetry.lock", "pdm.lock", "Pipfile.lock", "pylock.toml")
 
 
@@ -33,22 +30,18 @@ class Project:
         folder = (source if source.is_dir() else source.parent).resolve()
         pyproject = metadata.of_folder(folder)
         settings = pyproject.table("tool.odeon")
-        if unknown := settings.values.keys() - {"script", "exclude"}:
-            raise BundleError(f"pyproject.toml: [tool.odeon] has no key `{min(unknown)}`. Use `script` and `exclude`")
-        patterns = [posixpath.normpath(pattern).lstrip("/") for pattern in settings.strings("exclude")]
-
-        def is_excluded(path: Path) -> bool:
-            names = (path.name, path.relative_to(folder).as_posix())
-            return (
-                path.name.startswith(".")
-                or any(fnmatchcase(name, pattern) for name in names for pattern in patterns)
-                or any((path / marker).exists() for marker in FOLDER_MARKERS)
+        if unknown := settings.values.keys() - {"script", "exclude", "include"}:
+            raise BundleError(
+                f"pyproject.toml: [tool.odeon] has no key `{min(unknown)}`. Use `script`, `exclude` and `include`"
             )
-
+        selection = Selection(folder, settings)
         if source.is_file():
-            return cls(folder, Entry(source.name), imported_by(folder / source.name, is_excluded), pyproject)
-        files = walk(folder, is_excluded)
-        return cls(folder, of_folder(folder, files, pyproject), files, pyproject)
+            files = imported_by(folder / source.name, selection.is_excluded)
+        else:
+            files = walk(folder, selection.is_excluded)
+        selection.report()
+        entry = Entry(source.name) if source.is_file() else of_folder(folder, files, pyproject)
+        return cls(folder, entry, files, pyproject)
 
     def write_metadata(self, site: Path) -> None:
         """Lets `importlib.metadata` find the version and the entry points of a package that is not installed."""
@@ -77,16 +70,25 @@ class Project:
         if (self.folder / "requirements.txt").exists():
             lines = requirements.read(self.folder / "requirements.txt")
             uv.check_export(lines)
-            if ignored := inline.origin if inline else uv.reason():
+            if ignored := inline.origin if inline else uv.lock.name if uv.lock.exists() else None:
                 print(f"warning: {ignored} is not used, because requirements.txt takes precedence", file=sys.stderr)
-            return Dependencies(lines)
+            return Dependencies(lines, needs_uv=uv.index_setting())
         if inline:
             metadata.check_python(inline)
         lines = inline.strings("dependencies") if inline else _declared_in(self.pyproject)
-        for name in UNREAD_LOCKS:
-            if (self.folder / name).exists():
-                print(f"warning: {name} is not used. To keep its versions, export requirements.txt", file=sys.stderr)
+        if not (inline or uv.lock.exists()) and requirements.need_installer(lines):
+            self._refuse_other_tools()
         return Dependencies(lines, uv if uv.reason() else None)
+
+    def _refuse_other_tools(self) -> None:
+        """The installer would take other versions than a lock has, or a public package instead of a private one."""
+        found = [name for name in UNREAD_LOCKS if (self.folder / name).exists()]
+        tools = (tool for tool in ("poetry", "pdm") if "source" in self.pyproject.table(f"tool.{tool}").values)
+        found += [f"[[tool.{tool}.source]]" for tool in tools]
+        if found:
+            raise BundleError(
+                f"the dependencies depend on {found[0]}, which is not read. Export them to requirements.txt"
+            )
 
 
 def _declared_in(pyproject: metadata.Table) -> list[str]:

@@ -54,11 +54,16 @@ class UvProject:
 
     def reason(self) -> str | None:
         """Returns the file or setting that pip would ignore, if there is one."""
-        reasons = [str(path) for path in (self.lock, self.lock.with_name("uv.toml")) if path.exists()]
+        reasons = [str(self.lock)] if self.lock.exists() else []
         reasons += [f"`{name}` under [tool.uv.sources]" for name in self.sources()]
-        keys = (key for table in self.settings for key in table.values)
-        reasons += [f"`{key}` under [tool.uv]" for key in filter(SETTINGS.fullmatch, keys)]
-        return next(iter(reasons), None)
+        return next(iter(reasons), self.index_setting())
+
+    def index_setting(self) -> str | None:
+        """Returns a file or setting that decides where uv looks for packages, or which versions it takes."""
+        keys = (key for table in self.settings for key in filter(SETTINGS.fullmatch, table.values))
+        own = next((f"`{key}` under [tool.uv]" for key in keys), None)
+        nearest = _nearest_configuration(self.manifest.parent)
+        return own or (nearest.origin if nearest.values else None)
 
     def check_export(self, lines: list[str]) -> None:
         """Refuses the lines of a requirements file if they would fetch a package from another source than its own."""
@@ -87,11 +92,20 @@ class UvProject:
         if manifest.suffix == ".py":
             # `uv pip` ignores the sources of a script, and `uv sync` cannot replace Odeon.
             manifest = site.with_name("pyproject.toml")
-            project = _toml({"name": "odeon-script", "version": "0", "dependencies": lines}, self.manifest.parent)
-            settings = _toml(self.settings[0].values, self.manifest.parent)
+            project = _toml({"name": "odeon-script", "version": "0", "dependencies": lines})
+            settings = _toml(self._settings_of_script())
             manifest.write_text(f"project = {project}\ntool.uv = {settings}\n", encoding="utf-8")
         inputs: list[str | Path] = ["--project", manifest.parent, "-r", manifest, "-r", own, "--overrides", own]
         self._run(["pip", "install", "--target", site, *inputs], {})
+
+    def _settings_of_script(self) -> dict[str, object]:
+        """Merges the script's settings with those of its folder, as uv does. Its own come first."""
+        nearest = _nearest_configuration(self.manifest.parent)
+        merged = {key: _absolute(value, Path(nearest.origin).parent, key) for key, value in nearest.values.items()}
+        for key, value in self.settings[0].values.items():
+            own, other = _absolute(value, self.manifest.parent, key), merged.get(key)
+            merged[key] = own + other if isinstance(own, list) and isinstance(other, list) else own
+        return merged
 
     def _install_locked(self, site: Path) -> None:
         venv = site.with_name("venv")
@@ -114,14 +128,31 @@ class UvProject:
             raise BundleError(f"the dependencies of {self.manifest} cannot be installed. See the output of uv above")
 
 
-def _toml(value: object, folder: Path, key: str = "") -> str:
-    """Formats a setting, and makes the paths in it absolute."""
+def _nearest_configuration(folder: Path) -> Table:
+    """Returns the settings of the first `uv.toml` or [tool.uv] that uv finds in a folder or above it."""
+    for place in (folder, *folder.parents):
+        if os.path.isfile(place / "uv.toml"):
+            return metadata.of_folder(place, "uv.toml")
+        if os.path.isfile(place / "pyproject.toml") and (found := metadata.of_folder(place).table("tool.uv")).values:
+            return Table(found.origin, {key: value for key, value in found.values.items() if SETTINGS.fullmatch(key)})
+    return Table("", {})
+
+
+def _absolute(value: object, folder: Path, key: str) -> object:
+    """Returns a setting with its paths made absolute."""
     if isinstance(value, dict):
-        return "{" + ", ".join(f"{json.dumps(key)} = {_toml(item, folder, key)}" for key, item in value.items()) + "}"
+        return {key: _absolute(item, folder, key) for key, item in value.items()}
     if isinstance(value, list):
-        return "[" + ", ".join(_toml(item, folder, key) for item in value) + "]"
-    if isinstance(value, str) and key.endswith(("path", "url", "find-links")) and "://" not in value:
-        value = str(folder / value)
+        return [_absolute(item, folder, key) for item in value]
+    is_path = isinstance(value, str) and key.endswith(("path", "url", "find-links")) and "://" not in value
+    return str(folder / str(value)) if is_path else value
+
+
+def _toml(value: object) -> str:
+    if isinstance(value, dict):
+        return "{" + ", ".join(f"{json.dumps(key)} = {_toml(item)}" for key, item in value.items()) + "}"
+    if isinstance(value, list):
+        return "[" + ", ".join(map(_toml, value)) + "]"
     return json.dumps(value, ensure_ascii=False, default=str)
 
 

@@ -4,7 +4,7 @@ use super::{Change, Decision, Directory, NameRecord, NameState, Proven};
 use std::{ops::Bound, sync::Arc};
 
 impl Directory {
-    /// Returns whether any actor has ever been archived. Until then, a name without a record has no actor.
+    /// Returns whether any actor has ever been archived, or was imported without a record. Until then, a name without a record has no actor.
     #[must_use]
     pub fn has_archive(&self) -> bool {
         self.state.has_archive

@@ -30,6 +30,12 @@ pub struct DirectoryRecovery {
 }
 
 impl DirectoryRecovery {
+    /// Returns the smallest number of a first recovery that raises the epoch 0 above `epoch`.
+    #[must_use]
+    pub const fn number_above(epoch: u64) -> u64 {
+        epoch / A_MILLISECOND
+    }
+
     /// Raises a monotonic counter. If the same data is recovered twice, the later recovery starts above every value that the earlier
     /// recovery's group has issued in the meantime.
     #[must_use]

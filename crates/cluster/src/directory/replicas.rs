@@ -70,6 +70,7 @@ impl Directory {
             }
             ReplicaCommand::EndImport => view.record.awaits_import = false,
             ReplicaCommand::UseTables => {}
+            ReplicaCommand::OpenArchive => return Ok(Decision::done(vec![Change::ArchiveOpened])),
         }
         // A former replica keeps its watermark as long as its host can return, because `History` compares it.
         let members = view.members();

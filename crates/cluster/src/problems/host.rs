@@ -31,6 +31,15 @@ pub fn refused_build(host: &str, why: &str) -> Problem {
     Problem::new(ProblemKind::BuildRefused, host, cause, format!("See `odeon workers` on {host}"))
 }
 
+/// Describes a deployment whose current build a host cannot get or run.
+#[must_use]
+pub fn missing_build(host: &str, name: &str, why: &str) -> Problem {
+    let cause = format!("the deployment {name} cannot start on {host}: {why}");
+    let remedy =
+        format!("See `odeon deployments {name}`. If its file is damaged or lost, run `odeon deploy {name} PATH`");
+    Problem::new(ProblemKind::WorkerFailing, format!("{name} on {host}"), cause, remedy)
+}
+
 /// Describes a deployment that was built for another protocol.
 #[must_use]
 pub fn outdated_deployment(name: &str, why: &str) -> Problem {

@@ -86,6 +86,10 @@ pub fn advice(store: &StoreStatus) -> Option<String> {
             failed.host
         ));
     }
+    // A replica that has just started does not serve yet.
+    if store.replicas.iter().all(|replica| replica.up && !replica.lost_data) {
+        return None;
+    }
     let best =
         store.replicas.iter().filter(|replica| replica.up).max_by_key(|replica| (replica.complete, replica.states));
     let adopt = best.map_or_else(
@@ -100,6 +104,7 @@ pub fn advice(store: &StoreStatus) -> Option<String> {
         },
     );
     Some(match store.replicas.iter().all(|replica| replica.up) {
+        true if store.replicas.len() == 1 => format!("The only replica has lost data. Restore a backup, or {adopt}"),
         true => format!("Too many replicas have lost data. Put their files back, restore a backup, or {adopt}"),
         false if best.is_none() => format!("Start the hosts that are down. If they are permanently lost, {adopt}"),
         false => {
@@ -132,6 +137,12 @@ mod tests {
         let full = ReplicaStatus { fault: Some("no space".into()), lost_data: false, ..replica("h1", false) };
         let store = StoreStatus { replicas: vec![full], ..StoreStatus::default() };
         assert!(advice(&store).unwrap().starts_with("Free up space on h1"));
+    }
+
+    #[test]
+    fn a_replica_that_is_starting_is_not_offered_for_adoption() {
+        let starting = ReplicaStatus { lost_data: false, ..replica("h1", false) };
+        assert_eq!(advice(&StoreStatus { replicas: vec![starting], ..StoreStatus::default() }), None);
     }
 
     #[test]

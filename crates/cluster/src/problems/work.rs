@@ -1,7 +1,7 @@
 //! Finds the accepted work in a saved state that does not finish.
 
 use super::{many, quoted};
-use crate::workflow::{Delivery, StoredTask, UnixMillis, WorkflowRecord, after, size_of_fields};
+use crate::workflow::{CancellationCause, Delivery, StoredTask, UnixMillis, WorkflowRecord, after, size_of_fields};
 use odeon_protocol::{
     api::{Problem, ProblemKind},
     limits::{STATE_BYTES_LARGE, STATE_BYTES_MAX, WORK_STUCK},
@@ -62,8 +62,13 @@ fn rejected(name: &str, record: &WorkflowRecord) -> Option<Problem> {
 fn cancelled_deletion(name: &str, record: &WorkflowRecord) -> Option<Problem> {
     let cancelled = record.cancelled_deletion.as_ref()?;
     let cause = format!("the deletion of {name} was cancelled, because {}", cancelled.cause);
+    let first = match cancelled.cause {
+        CancellationCause::Rejected if !record.rejected.is_empty() => ", and retry or discard its rejected deliveries",
+        CancellationCause::FailedTask if !record.tasks.is_empty() => ", and retry or cancel its failed tasks",
+        _ => "",
+    };
     let remedy = format!(
-        "It may hold something of value, so see `odeon inspect {0}`. Then run `odeon delete {0}`, or keep it with \
+        "It may hold something of value, so see `odeon inspect {0}`{first}. Then run `odeon delete {0}`, or keep it with \
          `odeon delete --dismiss {0}`",
         quoted(name)
     );
@@ -103,7 +108,7 @@ fn task(name: &str, record: &WorkflowRecord, wake_error: Option<&str>) -> Option
         0 => String::new(),
         count => format!(", and has prevented {}", many(count as usize, "later run")),
     };
-    let cause = format!("the task {key:?} of {name} {status} after {attempts}{skipped}{others}: {why}");
+    let cause = format!("the task {key:?} of {name}{others} {status} after {attempts}{skipped}: {why}");
     // Cancelling a task that has succeeded would discard its result.
     let remedy = if task.result().is_some() && wake_error.is_none() {
         format!(

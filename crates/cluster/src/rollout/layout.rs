@@ -25,6 +25,8 @@ pub(super) struct Layout {
     pub(super) findings: Vec<(Severity, String)>,
     /// The changes that the new version makes to such a value, without the fields that the running version drops or adds too.
     pub(super) new_changes: Vec<ShapeChange>,
+    /// The fields that the running version only carries, and whose values the new one would read again without having asked for them.
+    pub(super) revived: Vec<String>,
     /// Whether the running version saves this layout. The comparison of the two versions has then listed its changes.
     is_covered: bool,
     /// The ways in which the new version and the running one try to read it, or why they cannot.
@@ -58,7 +60,7 @@ impl<'a> Reading<'a> {
     }
 
     fn is_purged(&self, name: &str) -> bool {
-        self.saved.iter().any(|field| field.current_name() == name && self.schema.is_purged(field))
+        self.schema.purges_path(&self.saved, name)
     }
 }
 
@@ -162,6 +164,7 @@ impl Layout {
         layout.is_covered = old.as_ref().is_some_and(|old| bytes(&old.schema.own) == bytes(saved));
         layout.find_new_changes(|name| new.is_purged(name));
         layout.list_dropped_tables(&new);
+        layout.list_nested_removals(&new);
         if new.route.is_ok() && !layout.is_covered {
             layout.list_conflicts(old.as_ref(), &new);
             layout.list_leftovers(&new);
@@ -251,6 +254,22 @@ impl Layout {
         self
     }
 
+    /// Lists the removed fields within the state's own. They cannot be carried.
+    fn list_nested_removals(&mut self, new: &Reading<'_>) {
+        let renames = suspected_renames(&self.new_changes);
+        for ShapeChange { source, kind, .. } in &self.new_changes {
+            let is_renamed = renames.iter().any(|rename| rename.from == *source && rename.is_compatible);
+            if *kind == ChangeKind::Dropped && !is_top_level(&new.saved, source) && !is_renamed {
+                let text = format!(
+                    "field `{source}` is removed, so its stored values would be lost {}. If you no longer need them, add \
+                     `purge = {source:?}`",
+                    time_of_loss(&new.saved, source)
+                );
+                self.findings.push((Severity::DataLoss, text));
+            }
+        }
+    }
+
     /// Lists the tables for which the result of an upgrade has no field.
     fn list_dropped_tables(&mut self, new: &Reading<'_>) {
         for table in new.route.iter().flat_map(|route| new.schema.tables_to_keep(&new.saved, *route)) {
@@ -277,7 +296,10 @@ impl Layout {
             self.findings.push((Severity::DataLoss, text));
         }
         self.findings.extend(new.schema.assumed_conversion(&new.saved).map(|text| (Severity::Note, text)));
-        let Some(old) = old else { return };
+        let Some(old) = old else {
+            self.findings.extend(new.schema.blocked_upgrade(&new.saved).map(|(_, why)| (Severity::DataLoss, why)));
+            return;
+        };
         self.findings.extend(route_conflict(old, new).map(|text| (Severity::DataLoss, text.to_owned())));
         if let (Ok(before), Ok(after)) = (&old.route, &new.route) {
             let shapes = [&new.saved[..], old.schema.fields(*before), new.schema.fields(*after)]
@@ -300,13 +322,22 @@ impl Layout {
     /// Lists what happens to the stored fields that the running version does not use, or that no running version describes.
     fn list_leftovers(&mut self, new: &Reading<'_>) {
         let (changes, mut notes) = (Self::changes(&self.new), Vec::new());
-        for name in new.saved.iter().map(ShapeField::current_name).filter(|name| self.was_dropped(name)) {
-            if !changes.iter().any(|change| change.source == name && is_dropped(change)) {
-                notes.push(format!("field `{name}` gets the value that an earlier version left in the state"));
+        for (field, own) in new.saved.iter().zip(pair(&new.saved, &new.schema.own)) {
+            let name = field.current_name();
+            let is_dropped_again = changes.iter().any(|change| change.source == name && is_dropped(change));
+            if !self.was_dropped(name) || is_dropped_again {
+                continue;
+            }
+            notes.push(format!("field `{name}` gets the value that an earlier version left in the state"));
+            // A `was` or an upgrade asks for the value.
+            if new.route == Ok(Route::Direct) && own.is_some_and(|own| new.schema.own[own].aliases.is_empty()) {
+                self.revived.push(name.to_owned());
             }
         }
-        let is_unlisted =
-            |change: &&ShapeChange| is_dropped(change) && (self.old.is_empty() || self.was_dropped(&change.source));
+        let is_unlisted = |change: &&ShapeChange| {
+            let is_unknown = self.old.is_empty() && is_top_level(&new.saved, &change.source);
+            is_dropped(change) && (is_unknown || self.was_dropped(&change.source))
+        };
         for name in changes.iter().filter(is_unlisted).map(|change| &change.source) {
             notes.push(match (is_top_level(&new.saved, name), new.is_purged(name)) {
                 (true, false) => format!("the unused field `{name}` is still stored. `purge = \"{name}\"` removes it"),

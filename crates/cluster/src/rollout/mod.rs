@@ -12,6 +12,7 @@
 //! | `details` | the same for parsed strings, sets and defaults, which shapes do not show |
 //! | `rows` | the same for the rows of tables |
 //! | `stored_messages` | the same for waiting reminders and deliveries, if no running version can be compared |
+//! | `upgrades` | the results of running the new version's upgrades on the stored states |
 //! | `downgrade` | the stored states that a worker of an earlier release cannot handle |
 
 mod details;
@@ -26,6 +27,7 @@ mod host;
 mod interpreter;
 mod layout;
 mod plan;
+mod python;
 #[cfg(feature = "agent")]
 mod removed;
 mod renames;
@@ -39,6 +41,7 @@ mod stored_messages;
 #[cfg(test)]
 #[cfg(feature = "agent")]
 mod tests;
+mod upgrades;
 mod waiting;
 
 #[cfg(feature = "agent")]

@@ -1,14 +1,16 @@
 //! Compares two versions of a worker, and lists what will happen to states, messages and arguments.
 
 use super::{
-    renames::{RenameRule, describe_rename},
+    renames::describe_rename,
     schema::{MessageSchema, TypeSchema, WorkerSchema},
 };
 use odeon_protocol::{
     FailureDetail, Reason,
     deployment::{SampleKind, ShapeSample},
     rollout::{PlanItem, RolloutTerms, Severity},
-    shape::{ChangeKind, Comparison, Fit, Plain, Route, Shape, ShapeChange, ShapeField, StateSchema},
+    shape::{
+        ChangeKind, Comparison, Fit, Plain, Route, Shape, ShapeChange, ShapeField, StateSchema, suspected_renames,
+    },
 };
 use std::collections::BTreeSet;
 
@@ -54,16 +56,10 @@ impl Plan {
     /// Compares the types of the running version with those of the new one.
     #[must_use]
     pub fn compare(old: &WorkerSchema, new: &WorkerSchema) -> Self {
-        Self::compare_under(RenameRule::AnyTypes, old, new)
-    }
-
-    /// Does the same as [`Self::compare`] under another rule for renames.
-    #[must_use]
-    pub fn compare_under(rule: RenameRule, old: &WorkerSchema, new: &WorkerSchema) -> Self {
         let mut plan = Self::default();
         for (name, before) in &old.types {
             match new.types.get(name) {
-                Some(after) => TypeComparison { plan: &mut plan, name, old, new, rule }.run(before, after),
+                Some(after) => TypeComparison { plan: &mut plan, name, old, new }.run(before, after),
                 None => plan.add(Severity::Note, format!("the type {name}"), "it is removed"),
             }
         }
@@ -129,6 +125,11 @@ impl Plan {
         self.items.iter()
     }
 
+    /// Returns the lines about values that the new version would lose or could not read.
+    pub fn losses(&self) -> impl Iterator<Item = &PlanItem> {
+        self.items().filter(|item| matches!(item.severity, Severity::Incompatible | Severity::DataLoss))
+    }
+
     /// Returns whether the running version can read everything that the new one can store.
     #[must_use]
     pub fn is_reversible(&self) -> bool {
@@ -176,7 +177,6 @@ struct TypeComparison<'a> {
     name: &'a str,
     old: &'a WorkerSchema,
     new: &'a WorkerSchema,
-    rule: RenameRule,
 }
 
 impl TypeComparison<'_> {
@@ -200,6 +200,7 @@ impl TypeComparison<'_> {
             (None, None) => {}
         }
         self.value(&format!("the arguments of {name}"), Usage::Args, &before.args, &after.args);
+        super::python::compare(self.plan, name, before, after);
         let accepts = |handler: &&MessageSchema, sent: &MessageSchema| {
             sent.type_ids.first().is_some_and(|id| handler.type_ids.contains(id))
         };
@@ -229,6 +230,9 @@ impl TypeComparison<'_> {
                 &message.reply,
                 &handler.reply,
             );
+            if let (Some(before), Some(after)) = (&message.item, &handler.item) {
+                self.value(&format!("the stream items of {} of {name}", message.name), Usage::Reply, before, after);
+            }
         }
         for message in
             after.messages.iter().filter(|sent| !before.messages.iter().any(|handler| accepts(&handler, sent)))
@@ -248,6 +252,10 @@ impl TypeComparison<'_> {
         }
         let is_renamed = match Comparison::of_whole(&self.new.view(before.clone()), after) {
             Ok(found) => self.forward(subject, usage, &[], found.changes),
+            Err(why) if usage == Usage::Args && self.new.is_python => {
+                let advice = "Keep the parameters of `__init__`, and send a new value in a message. A dataclass among them can get new fields";
+                return self.plan.unreadable(Direction::Forward, subject, &format!("{why}. {advice}"));
+            }
             Err(why) => return self.plan.unreadable(Direction::Forward, subject, &why),
         };
         if matches!(usage, Usage::Message | Usage::Task | Usage::Reply) && !is_renamed {
@@ -263,7 +271,7 @@ impl TypeComparison<'_> {
     fn check_fingerprints(&mut self, subject: &str, before: &Shape, after: &Shape) {
         let changes =
             Comparison::of_whole(&before.without_aliases(), after).map(|found| found.changes).unwrap_or_default();
-        for rename in self.rule.find(&changes) {
+        for rename in suspected_renames(&changes) {
             let text = format!(
                 "field `{}` has to keep its oldest name, `{}`, in its `was`",
                 rename.to.join("`, `"),
@@ -313,6 +321,11 @@ impl TypeComparison<'_> {
             let text = "the running version converts states from this type with `upgrade_from`, and the new version does not undo that";
             self.plan.add(Severity::DataLoss, subject, text);
         }
+        if let Some((_, why)) =
+            after.blocked_upgrade(&before.own).filter(|(earlier, _)| !before.upgrades.contains(earlier))
+        {
+            self.plan.add(Severity::Incompatible, subject, why);
+        }
         if after.upgrades.contains(&after.own) && !before.upgrades.contains(&after.own) && !self.old.is_legacy {
             let text = "its `upgrade_from` would never apply, because the earlier type has the same fields. Rename the field whose meaning changes";
             self.plan.add(Severity::DataLoss, subject, text);
@@ -328,9 +341,7 @@ impl TypeComparison<'_> {
         mut changes: Vec<ShapeChange>,
     ) -> bool {
         if let Usage::State(schema) = usage {
-            let is_purged = |change: &ShapeChange| {
-                saved.iter().any(|field| field.current_name() == change.source && schema.is_purged(field))
-            };
+            let is_purged = |change: &ShapeChange| schema.purges_path(saved, &change.source);
             for purged in changes.extract_if(.., |change| change.kind == ChangeKind::Dropped && is_purged(change)) {
                 self.plan.add(
                     Severity::RollbackCondition,
@@ -342,14 +353,18 @@ impl TypeComparison<'_> {
                 );
             }
         }
-        let renames = self.rule.find(&changes);
+        let renames = suspected_renames(&changes);
         renames.iter().for_each(|rename| self.plan.add(Severity::DataLoss, subject, describe_rename(rename)));
         for change in changes.iter().filter(|change| {
             renames.iter().all(|rename| rename.from != change.source && !rename.to.contains(&change.path))
         }) {
             let severity = match (&change.kind, usage) {
                 (ChangeKind::Replaced | ChangeKind::Swapped, _) => Severity::DataLoss,
+                // The scan refuses to remove such a field if a stored state has it.
                 (ChangeKind::Dropped, Usage::State(_)) if !is_top_level(saved, &change.source) => {
+                    Severity::RollbackCondition
+                }
+                (ChangeKind::Added { .. }, Usage::State(schema)) if !is_top_level(&schema.own, &change.path) => {
                     Severity::RollbackCondition
                 }
                 _ => Severity::Note,
@@ -361,7 +376,7 @@ impl TypeComparison<'_> {
 
     /// Lists what the running version would do to a value of the new one.
     fn back(&mut self, subject: &str, usage: Usage<'_>, is_renamed: bool, changes: &[ShapeChange]) {
-        if let Some(rename) = self.rule.find(changes).first().filter(|_| !is_renamed) {
+        if let Some(rename) = suspected_renames(changes).first().filter(|_| !is_renamed) {
             let why = format!("it does not know `{}`, and would reset `{}`", rename.from, rename.to.join("`, `"));
             return self.plan.unreadable(Direction::Back, subject, &why);
         }
@@ -422,7 +437,9 @@ fn describe(ShapeChange { path, source, kind, .. }: &ShapeChange, usage: Usage<'
             )
         }
         (ChangeKind::Added { .. }, Usage::State(_)) => {
-            format!("{field} is added with its default. A rollback would drop its values")
+            format!(
+                "{field} is added with its default. A rollback would drop its values, so it needs --allow-data-loss"
+            )
         }
         (ChangeKind::Added { .. }, _) => format!("{field} is added with its default"),
         (ChangeKind::Dropped, Usage::State(_)) if is_top_level(saved, source) => {

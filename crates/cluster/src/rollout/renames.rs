@@ -5,13 +5,11 @@ use odeon_protocol::shape::{ShapeChange, SuspectedRename, suspected_renames};
 /// Which pairs of a removed and an added field count as a rename.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum RenameRule {
-    /// Every pair. This applies to a deploy over a running version, whose author can still split the change in two.
+    /// Every pair. This applies if the previous version is known.
     #[default]
     AnyTypes,
-    /// Only fields of compatible types. This applies if the change may span several versions, as in a rollback.
+    /// Only fields of compatible types. This applies if only the stored states are known, which may be of many versions.
     CompatibleTypes,
-    /// No pair, because the caller looks for renames itself.
-    Never,
 }
 
 impl RenameRule {

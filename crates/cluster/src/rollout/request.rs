@@ -286,10 +286,17 @@ fn stranded(directory: &Directory, types: &DeployedTypes, hosts: &[&HostView]) -
 }
 
 fn over(before: WorkerSettings, request: DeployRequest) -> WorkerSettings {
+    let mut env = if request.clears_env { BTreeMap::new() } else { before.env };
+    for (name, value) in request.env {
+        match value {
+            Some(value) => env.insert(name, value),
+            None => env.remove(&name),
+        };
+    }
     WorkerSettings {
         requires: request.requires.unwrap_or(before.requires),
         args: request.args.unwrap_or(before.args),
-        env: request.env.unwrap_or(before.env),
+        env,
         listen: request.listen.unwrap_or(before.listen),
         memory: request.memory.unwrap_or(before.memory),
     }

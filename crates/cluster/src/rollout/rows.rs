@@ -15,9 +15,7 @@ use odeon_protocol::{
     control::Refusal,
     deployment::ValueRole,
     rollout::Severity,
-    shape::{
-        Route, Shape, ShapeChange, ShapeField, StateSchema, SuspectedRename, details::Findings, pair, suspected_renames,
-    },
+    shape::{Route, Shape, ShapeChange, ShapeField, StateSchema, details::Findings, pair},
 };
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -61,8 +59,6 @@ pub(super) struct RowScan<'a> {
 pub(super) struct RowFindings {
     /// The first example of each finding.
     pub(super) found: BTreeMap<(Severity, String, String), String>,
-    /// The renames in rows that are older than their state.
-    pub(super) renames: Vec<SuspectedRename>,
 }
 
 impl RowScan<'_> {
@@ -124,7 +120,6 @@ impl RowScan<'_> {
         let written = Shape::read(shape.bytes()).unwrap_or(Shape::Opaque(0));
         let layout = self.layout(&written);
         if shape.bytes() != self.table.row.to_bytes() {
-            findings.renames.extend(suspected_renames(&layout.new_changes));
             for (severity, text) in &layout.findings {
                 findings.found.insert((*severity, self.subject(), text.clone()), self.pages.owner.to_string());
             }

@@ -12,14 +12,15 @@ use super::{
     rows::{RowFindings, RowReader, RowScan},
     schema::WorkerSchema,
     stored_messages::{MessageLoss, MessageScan},
+    upgrades::UpgradeTrials,
     waiting::RemovedMessages,
 };
 use crate::table::{Pages, StoredTable};
 use odeon_protocol::{
     control::Refusal,
-    deployment::{SampleKind, ShapeSample},
+    deployment::{SampleKind, ShapeSample, StateTrial},
     rollout::Severity,
-    shape::{SavedField, SuspectedRename, read_fields, split_args},
+    shape::{Route, SavedField, read_fields, split_args},
     workflow::{UnixMillis, WorkflowRecord},
 };
 use std::collections::{BTreeMap, BTreeSet};
@@ -46,6 +47,10 @@ impl Affected {
         }
     }
 
+    pub(super) const fn is_empty(&self) -> bool {
+        self.count == 0
+    }
+
     /// Appends the actors to the text of their finding.
     pub(super) fn describe(&self, text: &str) -> String {
         let more = self.count - self.examples.len() as u64;
@@ -63,6 +68,9 @@ pub struct StateScan<'a> {
     /// The types whose states or arguments the new version reads differently.
     state_types: BTreeSet<&'a str>,
     args_types: BTreeSet<&'a str>,
+    /// The types that return to a state schema which they had before.
+    returning: BTreeSet<String>,
+    trials: BTreeMap<String, UpgradeTrials>,
     removed_messages: RemovedMessages<'a>,
     stored_messages: Vec<MessageScan<'a>>,
     details: DetailScan<'a>,
@@ -92,6 +100,8 @@ impl<'a> StateScan<'a> {
             rule: RenameRule::default(),
             state_types,
             args_types,
+            returning: BTreeSet::new(),
+            trials: BTreeMap::new(),
             removed_messages: old.map(|old| RemovedMessages::new(old, new)).unwrap_or_default(),
             details: DetailScan::new(old, new, is_mixed),
             stored_messages: Vec::new(),
@@ -106,6 +116,12 @@ impl<'a> StateScan<'a> {
     #[must_use]
     pub fn under(self, rule: RenameRule) -> Self {
         Self { rule, ..self }
+    }
+
+    /// Names the types that return to a state schema which they had before. They expect the values of their removed fields.
+    #[must_use]
+    pub fn returning(self, returning: BTreeSet<String>) -> Self {
+        Self { returning, ..self }
     }
 
     /// Also checks the states against the limits of an earlier release, if the new version was built with one.
@@ -151,8 +167,8 @@ impl<'a> StateScan<'a> {
         {
             let losses =
                 Vec::from_iter(self.stored_messages.iter_mut().flat_map(|scan| scan.check(type_name, &record)));
-            for MessageLoss { is_rename, subject, text } in losses {
-                self.add((if is_rename { Severity::DataLoss } else { Severity::Note }, subject, text), name.to_owned());
+            for MessageLoss { severity, subject, text } in losses {
+                self.add((severity, subject, text), name.to_owned());
             }
         }
         if let Some(text) = self.downgrade.as_ref().and_then(|downgrade| downgrade.check(type_name, state)) {
@@ -160,14 +176,33 @@ impl<'a> StateScan<'a> {
         }
     }
 
-    /// Checks the rows of a stored state's tables. Returns the renames that only rows of earlier versions show.
+    /// Returns whether the new version would upgrade this state. Its worker then has to try that, for [`Self::add_trial`].
+    #[must_use]
+    pub fn needs_trial(&self, type_name: &str, state: &[u8]) -> bool {
+        let schema = self.new.types.get(type_name).and_then(|of| of.state.as_ref());
+        schema.filter(|schema| !schema.upgrades.is_empty() && self.state_types.contains(type_name)).is_some_and(
+            |schema| {
+                let saved = Vec::from_iter(read_fields(state).unwrap_or_default().iter().map(SavedField::parsed));
+                schema.routes(&saved)[0] != Route::Direct
+            },
+        )
+    }
+
+    /// Takes the result of such a trial.
+    pub fn add_trial(&mut self, name: &str, type_name: &str, state: &[u8], trial: StateTrial) {
+        let described = self.new.types.get(type_name).and_then(|of| of.described_state.as_ref());
+        let Some(described) = described else { return };
+        self.trials.entry(type_name.to_owned()).or_default().add(name, state, trial, &described.hidden);
+    }
+
+    /// Checks the rows of a stored state's tables.
     ///
     /// # Errors
     /// Fails if the store fails.
-    pub async fn check_tables(&mut self, pages: &Pages, state: &[u8]) -> Result<Vec<SuspectedRename>, Refusal> {
+    pub async fn check_tables(&mut self, pages: &Pages, state: &[u8]) -> Result<(), Refusal> {
         let (type_name, mut findings) = (&*pages.type_name, RowFindings::default());
         if !self.state_types.contains(type_name) && !self.details.has_changed_state(type_name) {
-            return Ok(Vec::new());
+            return Ok(());
         }
         let saved = Vec::from_iter(read_fields(state).unwrap_or_default().iter().map(SavedField::parsed));
         for table in &StoredTable::all(state).unwrap_or_default() {
@@ -178,7 +213,7 @@ impl<'a> StateScan<'a> {
             }
         }
         findings.found.into_iter().for_each(|(finding, example)| self.add(finding, example));
-        Ok(findings.renames)
+        Ok(())
     }
 
     /// Checks the arguments with which a global name starts its actor.
@@ -216,6 +251,8 @@ impl<'a> StateScan<'a> {
         let Some(layout) = self.layouts.get(&key) else { return };
         let mut found: Vec<_> =
             layout.findings.iter().map(|(severity, text)| (*severity, text.clone(), name.to_owned())).collect();
+        let revived = layout.revived.iter().filter(|_| !self.returning.contains(&type_name));
+        found.extend(revived.map(|field| (Severity::DataLoss, describe_revived(field), name.to_owned())));
         found.extend(
             layout
                 .check(values, self.new.is_legacy)
@@ -239,6 +276,14 @@ impl<'a> StateScan<'a> {
         for ((severity, subject, text), affected) in self.findings {
             plan.add(severity, subject, affected.describe(&text));
         }
+        self.trials.into_iter().for_each(|(type_name, trials)| trials.finish(&type_name, plan));
         self.questions.into_iter().for_each(|question| plan.ask(question));
     }
+}
+
+fn describe_revived(field: &str) -> String {
+    format!(
+        "the new field `{field}` would start with the value of a removed field of that name. If that value is meant, add \
+         `#[data(was = {field:?})]`. Otherwise choose another name, or first deploy `purge = {field:?}` and let these actors save"
+    )
 }

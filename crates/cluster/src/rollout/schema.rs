@@ -31,6 +31,8 @@ pub struct WorkerSchema {
 pub(super) struct TypeSchema {
     pub(super) aliases: Vec<String>,
     pub(super) args: Shape,
+    /// See [`TypeDescription::parameters`].
+    pub(super) parameters: Vec<String>,
     pub(super) state: Option<StateSchema>,
     /// If this is unchanged, the stored states are read as before.
     pub(super) described_state: Option<StateDescription>,
@@ -45,6 +47,8 @@ pub(super) struct MessageSchema {
     pub(super) type_ids: Vec<u64>,
     pub(super) shape: Shape,
     pub(super) reply: Shape,
+    /// The items of the reply, if that is a stream.
+    pub(super) item: Option<Shape>,
 }
 
 impl MessageSchema {
@@ -139,7 +143,7 @@ impl WorkerSchema {
 }
 
 impl TypeSchema {
-    fn new(TypeDescription { aliases, args, state, messages, .. }: TypeDescription) -> Self {
+    fn new(TypeDescription { aliases, args, parameters, state, messages, .. }: TypeDescription) -> Self {
         let fields = |shape: &DescribedShape| StateSchema::fields_of(shape.parse());
         let schema = |state: &StateDescription| StateSchema {
             own: fields(&state.own),
@@ -149,12 +153,14 @@ impl TypeSchema {
         let messages = messages.into_iter().map(|of| MessageSchema {
             shape: of.shape.parse(),
             reply: of.reply.parse(),
+            item: of.item.as_ref().map(DescribedShape::parse),
             name: of.name,
             type_ids: of.type_ids,
         });
         Self {
             aliases,
             args: args.parse(),
+            parameters,
             state: state.as_ref().map(schema),
             described_state: state,
             details: TypeDetails::new(),
@@ -180,12 +186,14 @@ impl TypeSchema {
             type_ids: vec![of.type_id],
             shape: shape(SampleKind::Message(of.type_id)),
             reply: shape(SampleKind::Reply(of.type_id)),
+            item: None,
         });
         let described = |bytes: &[u8]| DescribedShape { bytes: bytes.to_vec(), ..DescribedShape::default() };
         Self {
             aliases: Vec::new(),
             details: TypeDetails::new(),
             args: shape(SampleKind::Args),
+            parameters: Vec::new(),
             state: state.map(|state| StateSchema {
                 own: read_fields(state).unwrap_or_default().iter().map(field).collect(),
                 ..StateSchema::default()

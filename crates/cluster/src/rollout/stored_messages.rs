@@ -9,8 +9,9 @@ use super::{
 };
 use odeon_protocol::{
     erase::CollectTree,
+    rollout::Severity,
     shape::{ChangeKind, Comparison, Shape},
-    state::{hex, unhex},
+    state::hex,
     workflow::{StoredMessage, WorkflowRecord},
 };
 use std::collections::{BTreeMap, BTreeSet};
@@ -19,14 +20,19 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(super) type Handlers = BTreeMap<u64, String>;
 
 pub(super) fn handlers_of(schema: &TypeSchema) -> Handlers {
-    schema.messages.iter().flat_map(|of| of.type_ids.iter().map(|id| (*id, hex(&of.shape.to_bytes())))).collect_tree()
+    by_message_id(schema, |message| Some(&message.shape))
+}
+
+/// Returns one shape of each handler in hexadecimal, under each of its message ids.
+pub(super) fn by_message_id(schema: &TypeSchema, part: fn(&MessageSchema) -> Option<&Shape>) -> BTreeMap<u64, String> {
+    let shapes = schema.messages.iter().filter_map(|message| Some((message, hex(&part(message)?.to_bytes()))));
+    shapes.flat_map(|(message, shape)| message.type_ids.iter().map(move |id| (*id, shape.clone()))).collect_tree()
 }
 
 /// What a build would do to a message that it does not read in full.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct MessageLoss {
-    /// Whether the message or one of its fields seems to be renamed without `was`.
-    pub(super) is_rename: bool,
+    pub(super) severity: Severity,
     pub(super) subject: String,
     pub(super) text: String,
 }
@@ -71,13 +77,6 @@ impl<'a> MessageScan<'a> {
         losses
     }
 
-    /// Returns the renamed fields of the messages that the previous build may send while both run.
-    pub(super) fn renamed_fields(&self) -> BTreeSet<MessageLoss> {
-        let compare =
-            |(id, shape): (&u64, &String)| self.compare(*id, Shape::read(&unhex(shape)?)?, self.handler(*id)?);
-        self.before.into_iter().flatten().filter_map(compare).filter(|loss| loss.is_rename).collect_tree()
-    }
-
     /// An outbox does not record the types of its receivers, and a freely chosen name does not show one.
     fn may_receive(&self, receiver: &str, message: &StoredMessage) -> bool {
         self.handler(message.type_id).is_some()
@@ -92,8 +91,13 @@ impl<'a> MessageScan<'a> {
         self.handlers().iter().find(|handler| handler.type_ids.contains(&id))
     }
 
-    fn loss(&self, message: &str, is_rename: bool, text: String) -> MessageLoss {
-        MessageLoss { is_rename, subject: format!("the message {message} of {}", self.type_name), text }
+    fn loss(&self, message: &str, severity: Severity, text: String) -> MessageLoss {
+        MessageLoss { severity, subject: format!("the message {message} of {}", self.type_name), text }
+    }
+
+    /// Without the previous handlers, the build may not be the cause of a message that is stuck.
+    const fn if_new(&self, severity: Severity) -> Severity {
+        if self.before.is_some() { severity } else { Severity::Note }
     }
 
     fn compare(&self, id: u64, written: Shape, handler: &MessageSchema) -> Option<MessageLoss> {
@@ -104,17 +108,18 @@ impl<'a> MessageScan<'a> {
         let changes = match Comparison::of_whole(&self.build.view(written), &handler.shape) {
             Ok(found) => found.changes,
             Err(why) => {
-                let text = format!("the {waiting} that wait cannot be read: {why}");
-                return Some(self.loss(&handler.name, false, text));
+                let text = format!("the {waiting} of the previous version cannot be read: {why}");
+                return Some(self.loss(&handler.name, self.if_new(Severity::Incompatible), text));
             }
         };
-        if let Some(rename) = RenameRule::CompatibleTypes.find(&changes).first() {
-            return Some(self.loss(&handler.name, true, describe_rename(rename)));
+        let rule = if self.before.is_some() { RenameRule::AnyTypes } else { RenameRule::CompatibleTypes };
+        if let Some(rename) = rule.find(&changes).first() {
+            return Some(self.loss(&handler.name, Severity::DataLoss, describe_rename(rename)));
         }
         let lost = changes.iter().filter(|change| matches!(change.kind, ChangeKind::Dropped | ChangeKind::Replaced));
         let fields = Vec::from_iter(lost.map(|change| &*change.source)).join("`, `");
         let text = format!("field `{fields}` is removed, so the {waiting} that wait lose its value");
-        (!fields.is_empty()).then(|| self.loss(&handler.name, false, text))
+        (!fields.is_empty()).then(|| self.loss(&handler.name, Severity::Note, text))
     }
 
     fn removed(
@@ -141,6 +146,7 @@ impl<'a> MessageScan<'a> {
         let text = format!(
             "it is no longer accepted, so {effect}. If it or its crate was renamed, add `#[message(was = {name:?})]`"
         );
-        Some(self.loss(name, self.handlers().iter().any(is_successor), text))
+        let is_renamed = self.handlers().iter().any(is_successor);
+        Some(self.loss(name, if is_renamed { Severity::DataLoss } else { self.if_new(Severity::DataLoss) }, text))
     }
 }

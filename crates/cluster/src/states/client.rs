@@ -6,10 +6,12 @@
 //!   waking many actors does not delay those that are running. Small saves go before large ones, which is safe because a replica keeps
 //!   the save with the highest id. The size of a load is unknown, so the newest load goes before the oldest ones. An actor that wakes during
 //!   a backlog of large states therefore does not wait for all of them. The pages of tables count as large saves.
-//! - **CL-3.** A replica that is slower than the quorum still gets a save for [`LINGER`]. After that it is told how many it missed.
+//! - **CL-3.** A replica that is slower than the quorum still gets a save for [`LINGER`], unless [`STATES_LINGERING_BYTES`] are
+//!   waiting. After that it is told how many it missed.
 //! - **CL-4.** A request that still lacks its quorum is repeated to a replica that answered while it was incomplete, because that
 //!   replica may have been refilled since then.
 //! - **CL-5.** Small saves go at once only to the fastest quorum. See [`pace`].
+//! - **CL-6.** While the unfinished loads hold [`STATES_LOADING_BYTES`], only those loads are sent. The others wait for them.
 
 mod pace;
 
@@ -17,7 +19,10 @@ use super::{SaveId, StateAnswers, StateBytes, StateCopies, StateReply, StateRequ
 use odeon_protocol::{
     NodeId, Reason, Time,
     control::Refusal,
-    limits::{LARGE_FRAME_BYTES, STATE_REQUEST_BYTES, STATE_REQUESTS_MAX, STATES_WAITING_BYTES},
+    limits::{
+        LARGE_FRAME_BYTES, STATE_REQUEST_BYTES, STATE_REQUESTS_MAX, STATES_LINGERING_BYTES, STATES_LOADING_BYTES,
+        STATES_WAITING_BYTES,
+    },
     planted::{self, Fault},
     table::PageName,
 };
@@ -127,6 +132,8 @@ pub struct StateClient<R> {
     next: u64,
     /// The total size of the pending requests.
     bytes: usize,
+    /// The sum of the requests' `loaded_bytes`.
+    loaded_bytes: usize,
     wanted: Option<Time>,
     /// Why the name directory refused to create a replica set, if it did.
     refused: Option<String>,
@@ -142,6 +149,8 @@ struct ClientRequest<R> {
     answered: BTreeMap<NodeId, bool>,
     /// For a load or a read, the latest save that any replica has returned.
     latest: Option<StateSave>,
+    /// The size of that save, until the caller has its reply.
+    loaded_bytes: usize,
     /// The caller's handle, or `None` once a quorum has replied.
     reply: Option<R>,
     outcome: StateOutcome,
@@ -184,6 +193,7 @@ impl<R> Default for StateClient<R> {
             number: 0,
             next: 0,
             bytes: 0,
+            loaded_bytes: 0,
             wanted: None,
             refused: None,
             progressed: None,
@@ -285,6 +295,7 @@ impl<R> ClientTurn<'_, R> {
             request,
             answered: BTreeMap::new(),
             latest: None,
+            loaded_bytes: 0,
             reply: Some(reply),
             outcome: StateOutcome::Saved,
             since: self.now,
@@ -328,7 +339,10 @@ impl<R> ClientTurn<'_, R> {
                 (StateReply::Saved, StateRequest::Save(_)) => {}
                 (StateReply::Loaded(save), StateRequest::Load { .. } | StateRequest::Read { .. }) => {
                     let id_of = |save: &Option<StateSave>| save.as_ref().map(|save| save.id);
-                    if id_of(&save) > id_of(&asked.latest) {
+                    if asked.reply.is_some() && id_of(&save) > id_of(&asked.latest) {
+                        self.client.loaded_bytes -= asked.loaded_bytes;
+                        asked.loaded_bytes = save.as_ref().map_or(0, StateSave::bytes);
+                        self.client.loaded_bytes += asked.loaded_bytes;
                         asked.latest = save;
                     }
                 }
@@ -391,6 +405,7 @@ impl<R> ClientTurn<'_, R> {
     fn remove(&mut self, id: u64) -> Option<ClientRequest<R>> {
         let asked = self.client.requests.remove(&id)?;
         self.client.bytes -= bytes_of(&asked.request);
+        self.client.loaded_bytes -= asked.loaded_bytes;
         Some(asked)
     }
 
@@ -421,7 +436,9 @@ impl<R> ClientTurn<'_, R> {
             if let StateRequest::Read { .. } = &asked.request {
                 asked.outcome = StateOutcome::Read(asked.latest.take());
             }
-            let (reply, outcome) = (asked.reply.take(), asked.outcome.clone());
+            self.client.loaded_bytes -= mem::take(&mut asked.loaded_bytes);
+            let reply = asked.reply.take();
+            let outcome = mem::replace(&mut asked.outcome, StateOutcome::Saved);
             self.reply(reply, Ok(outcome));
         }
         let is_told = |asked: &ClientRequest<R>| self.client.ways.keys().all(|copy| asked.answered.contains_key(copy));
@@ -432,12 +449,13 @@ impl<R> ClientTurn<'_, R> {
 
     fn give_up_late(&mut self) {
         let is_progressing = self.client.progressed.is_some_and(|when| self.now.since(when) < LINGER);
+        let linger = if self.client.bytes > STATES_LINGERING_BYTES { Duration::ZERO } else { LINGER };
         let late = |asked: &ClientRequest<R>| {
             let wait = if is_progressing { WAIT_MAX } else { WAIT };
-            self.now.since(asked.since) >= if asked.reply.is_some() { wait } else { LINGER }
+            self.now.since(asked.since) >= if asked.reply.is_some() { wait } else { linger }
         };
         // The requests are numbered in the order of their arrival, so the oldest come first.
-        let is_old = |asked: &ClientRequest<R>| self.now.since(asked.since) >= LINGER;
+        let is_old = |asked: &ClientRequest<R>| self.now.since(asked.since) >= linger;
         let old = self.client.requests.iter().take_while(|(_, asked)| is_old(asked));
         let late: Vec<u64> = old.filter(|(_, asked)| late(asked)).map(|(id, _)| *id).collect();
         for id in late {
@@ -502,6 +520,11 @@ impl<R> ClientTurn<'_, R> {
         let is_free = |way: &&mut CopyWay| way.under_way.is_none() && way.rests_until <= now;
         let Some(way) = client.ways.get_mut(&copy).filter(is_free) else { return };
         let (mut asked, mut requests, mut bytes) = (Vec::new(), Vec::new(), 0);
+        let mut paused = VecDeque::new();
+        if client.loaded_bytes >= STATES_LOADING_BYTES {
+            let has_begun = |id: &u64| client.requests.get(id).is_none_or(|asked| asked.loaded_bytes > 0);
+            (way.loads, paused) = mem::take(&mut way.loads).into_iter().partition(has_begun);
+        }
         way.loads.rotate_right(way.loads.len().min(NEWEST_LOADS));
         // A large save and a few loads go with every batch, so that a stream of small saves cannot starve them.
         let queues =
@@ -522,6 +545,7 @@ impl<R> ClientTurn<'_, R> {
                 }
             }
         }
+        way.loads.append(&mut paused);
         if requests.is_empty() {
             return;
         }

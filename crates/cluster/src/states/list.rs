@@ -10,6 +10,8 @@ pub struct ListedState {
     pub save: StateSave,
     /// Its size.
     pub bytes: u64,
+    /// Whether it is a [placeholder](odeon_protocol::workflow::is_placeholder).
+    pub is_placeholder: bool,
 }
 
 /// Merges sorted pages that began after the same name, and keeps the latest save of each name.
@@ -23,7 +25,7 @@ pub fn merged(pages: Vec<Vec<(Arc<str>, StateRecord)>>) -> (Vec<ListedState>, Op
     let mut latest: BTreeMap<Arc<str>, ListedState> = BTreeMap::new();
     for (name, record) in pages.into_iter().flatten().filter(|(name, _)| *name <= until) {
         let Some(save) = record.save else { continue };
-        let listed = ListedState { save, bytes: record.bytes };
+        let listed = ListedState { save, bytes: record.bytes, is_placeholder: record.is_placeholder };
         match latest.get_mut(&name) {
             Some(other) if other.save.id >= listed.save.id => {}
             Some(other) => *other = listed,
@@ -42,7 +44,7 @@ mod tests {
     fn record(name: &str, number: u64, bytes: u64) -> (Arc<str>, StateRecord) {
         let id = SaveId { epoch: 1, number };
         let save = StateSave { name: name.into(), id, type_name: "t".into(), at: 0, state: None };
-        (name.into(), StateRecord { promised: 1, save: Some(save), bytes })
+        (name.into(), StateRecord { promised: 1, save: Some(save), bytes, is_placeholder: false })
     }
 
     #[test]

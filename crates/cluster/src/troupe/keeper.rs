@@ -127,6 +127,16 @@ impl Keeper {
         self.iter().filter(|(_, troupe)| lost(troupe.parent)).map(|(serial, _)| serial).collect()
     }
 
+    /// Returns the troupes that have members, but only ones that are out of reach, and that are not adding another.
+    pub fn stranded(&self, is_out_of_reach: impl Fn(Direct) -> bool) -> Vec<Serial> {
+        let is_stranded = |troupe: &KeptTroupe| {
+            !troupe.is_empty()
+                && !troupe.is_growing()
+                && troupe.members.iter().all(|member| is_out_of_reach(member.place))
+        };
+        self.iter().filter(|(_, troupe)| is_stranded(troupe)).map(|(serial, _)| serial).collect()
+    }
+
     /// Removes the members that were lost with their host or process. Returns the troupes that have changed.
     pub fn members_lost(&mut self, lost: impl Fn(Direct) -> bool) -> Vec<Serial> {
         let mut changed = Vec::new();

@@ -10,6 +10,7 @@
 //! | [`tasks`] | the attempts and outcomes of durable tasks |
 //! | [`crashes`] | backoff for work that crashes its process |
 //! | [`replies`] | idempotency keys and their retention |
+//! | [`placeholder`] | what is stored for an actor whose messages were all refused or undone |
 //! | [`wakes`] | how often a dormant actor with overdue work is woken |
 //! | [`clock`] | which time a host uses if its own clock is wrong |
 //!
@@ -42,15 +43,18 @@
 //! - **WF-11.** A delivery in the backlog is sent only after its move to the record is committed. So a stored backlog is never in doubt.
 //! - **WF-12.** A rejected delivery leaves the record only for the `returned` hook, or at an operator's request.
 //! - **WF-13.** The crash of a worker counts as a task's attempt only if no other suspected task was running in that worker.
+//! - **WF-14.** Until a message has succeeded, the keys and receipts of the failed ones are stored as a placeholder, which ends with them.
 
 pub mod clock;
 pub mod crashes;
 pub mod deletion;
 pub mod outbox;
 pub mod overflow;
+pub mod placeholder;
 pub mod receipts;
 pub mod reminders;
 pub mod replies;
+pub mod setback;
 pub mod tasks;
 #[cfg(test)]
 mod tests;

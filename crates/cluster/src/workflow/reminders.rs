@@ -53,7 +53,7 @@ pub fn take_due(record: &mut WorkflowRecord, now: UnixMillis) -> Option<(Arc<str
     let (key, _) = record.reminders.iter().min_by_key(|(_, reminder)| reminder.next_attempt())?;
     let key = Some(key.clone()).filter(|key| record.reminders[key].next_attempt() <= now)?;
     let reminder = record.reminders.remove(&key)?;
-    if let Some(missed) = (now - reminder.due).checked_div(reminder.period) {
+    if let Some(missed) = now.saturating_sub(reminder.due).checked_div(reminder.period) {
         let due = reminder.due.saturating_add((missed + 1).saturating_mul(reminder.period));
         set(record, key.clone(), reminder.message.clone(), (due, reminder.period), false);
     }

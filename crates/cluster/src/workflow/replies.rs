@@ -93,6 +93,11 @@ pub fn begin(record: &mut WorkflowRecord, key: Arc<str>, message_hash: u64, now:
     record.replies.push_back(StoredReply { key, message_hash, at: now, outcome: None });
 }
 
+/// Forgets the keyed ask that has begun last.
+pub fn withdraw(record: &mut WorkflowRecord) {
+    record.replies.pop_back();
+}
+
 /// Stores the outcome of a keyed ask.
 pub fn finish(record: &mut WorkflowRecord, key: &str, outcome: &Result<StoredValue, String>) {
     let Some(reply) = record.replies.iter_mut().rev().find(|reply| *reply.key == *key) else { return };
@@ -122,7 +127,8 @@ mod tests {
     }
 
     fn ask(record: &mut WorkflowRecord, key: u64, reply_bytes: usize, now: UnixMillis) -> KeyAdmission {
-        let (key, admission) = (key.to_string(), admit(record, &key.to_string(), MessageHash(7), now));
+        let key = key.to_string();
+        let admission = admit(record, &key, MessageHash(7), now);
         if admission == KeyAdmission::New {
             begin(record, key.as_str().into(), 7, now);
             finish(record, &key, &Ok(value(reply_bytes)));

@@ -119,7 +119,7 @@ pub(crate) struct AgentArgs {
         default_missing_value = "true"
     )]
     pub(crate) witness: Option<bool>,
-    /// Accept a worker that seems to rename a stored field without `was`, although that resets the value.
+    /// Accept a worker that would lose stored values, or fail to read them.
     #[arg(
         long,
         env = "ODEON_ALLOW_DATA_LOSS",

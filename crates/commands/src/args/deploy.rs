@@ -17,9 +17,12 @@ pub(crate) struct DeployArgs {
     /// Run it only on hosts that meet this requirement, such as `gpu >= 1 && zone == "eu-1"`.
     #[arg(long, value_name = "EXPR")]
     pub(crate) requires: Option<String>,
-    /// An environment variable of the worker. If you give any, they replace all earlier ones.
+    /// An environment variable of the worker. The earlier variables stay.
     #[arg(long, value_name = "K=V", value_parser = pair)]
-    pub(crate) env: Option<Vec<(String, String)>>,
+    pub(crate) env: Vec<(String, String)>,
+    /// Remove an environment variable that an earlier deployment has set.
+    #[arg(long, value_name = "K")]
+    pub(crate) unset_env: Vec<String>,
     /// The address of a listener of the worker.
     #[arg(long, value_name = "NAME=ADDR", value_parser = pair)]
     pub(crate) listen: Option<Vec<(String, String)>>,
@@ -67,7 +70,7 @@ pub(crate) struct RolloutArgs {
     /// Accept that the running version cannot read what the new one writes. A failure is then not reverted.
     #[arg(long)]
     pub(crate) no_way_back: bool,
-    /// Accept a plan with a suspected rename or an overwritten value.
+    /// Accept a plan that drops, resets or overwrites stored values.
     #[arg(long)]
     pub(crate) allow_data_loss: bool,
     /// Proceed even if actors have changes that cannot be saved. They continue from their last save.

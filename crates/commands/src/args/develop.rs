@@ -33,6 +33,9 @@ pub(crate) struct DevArgs {
     /// A path can then also be the folder of a crate or of a Python project. The default is the current folder.
     #[arg(long, conflicts_with_all = ["kill", "restart"])]
     pub(crate) reload: bool,
+    /// Discard the states and deployments that earlier runs in this working directory have left.
+    #[arg(long, conflicts_with_all = ["kill", "restart"])]
+    pub(crate) fresh: bool,
     /// Kill this host of the `odeon dev` that is running in another terminal, to simulate a crash.
     #[arg(long, value_name = "HOST", conflicts_with_all = ["hosts", "capability", "paths", "restart"])]
     pub(crate) kill: Option<String>,

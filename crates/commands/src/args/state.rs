@@ -36,6 +36,9 @@ pub(crate) enum StateCommand {
     Export {
         /// The file, or `-` for standard output.
         file: PathBuf,
+        /// Replace the file if it exists.
+        #[arg(long)]
+        overwrite: bool,
         /// Omit the last line, which has the number of states. An import then cannot detect missing lines.
         #[arg(long)]
         no_count: bool,
@@ -52,16 +55,19 @@ pub(crate) enum StateCommand {
     Import {
         /// The file, `-` for standard input, or the state folder of a standalone program that has stopped.
         file: PathBuf,
-        /// Also replace the states of running actors, which restart with the imported ones.
+        /// Replace the states that are already stored. Running actors restart with the imported ones.
         #[arg(long)]
         replace: bool,
         /// Import a file whose last line is missing or has another count, because lines were removed or added.
         #[arg(long)]
         partial: bool,
+        /// Import states that the current build cannot read, or of which it would reset a field.
+        #[arg(long)]
+        allow_data_loss: bool,
     },
     /// Delete an actor's stored state, and free its global name.
     ///
-    /// Stop the actor first.
+    /// Stop the actor first. If it has unfinished deliveries or tasks, use `odeon delete`.
     Forget {
         /// The actor's global name.
         target: String,

@@ -12,7 +12,7 @@ use crate::{
     orphans, signals,
     systemd::Systemd,
 };
-use odeon_node::{Agent, AgentConfig, AgentEnd, Interpreters, RecentLog, StartError, convention};
+use odeon_node::{Agent, AgentConfig, AgentEnd, Interpreters, RecentLog, StartError, convention, identity};
 use odeon_protocol::{erase::boxed, operator::OperatorCommand};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::{
@@ -206,12 +206,11 @@ fn open_more_files() {
 
 fn failure(error: &StartError) -> CommandFailure {
     let code = match error {
-        StartError::Config(_) | StartError::Convention(convention::ConventionStartError::Secret(_)) => {
-            ExitStatus::Usage
-        }
+        StartError::Config(_) => ExitStatus::Usage,
         StartError::States(_)
         | StartError::Convention(
             convention::ConventionStartError::Refused(_)
+            | convention::ConventionStartError::Data(identity::DataDirError::IdentityLost(_))
             | convention::ConventionStartError::NotFounder(_)
             | convention::ConventionStartError::Superseded(_)
             | convention::ConventionStartError::OtherConvention { .. }

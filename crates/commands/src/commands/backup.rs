@@ -27,13 +27,13 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 pub(crate) struct BackupOptions {
     pub(crate) force: bool,
     pub(crate) without_states: bool,
+    pub(crate) without_quorum: bool,
     /// Whether the agent is on another machine, so that this process has to write the file.
     pub(crate) is_remote: bool,
 }
 
 /// Takes a backup, and prints what it contains.
 pub(crate) async fn backup(client: &AgentClient, file: &Path, options: BackupOptions, as_json: bool) -> CommandOutcome {
-    let BackupOptions { force, without_states, is_remote } = options;
     let is_piped = file == PIPE;
     if !is_piped && file.is_dir() {
         let text = format!("backup: {} is a directory. Specify the path of a file", file.display());
@@ -47,9 +47,9 @@ pub(crate) async fn backup(client: &AgentClient, file: &Path, options: BackupOpt
         true if as_json => {
             return Err(CommandFailure::usage("backup: --json cannot share standard output with the backup"));
         }
-        true => backup_pipes::write(client, without_states).await?,
-        false if is_remote => backup_pipes::download(client, file, force, without_states).await?,
-        false => write_file(client, file, force, without_states).await?,
+        true => backup_pipes::write(client, options).await?,
+        false if options.is_remote => backup_pipes::download(client, file, options).await?,
+        false => write_file(client, file, options).await?,
     };
     let [names, hosts, builds, bytes] =
         [(done.names, "global name"), (done.hosts, "host"), (done.builds, "build"), (done.bytes as usize, "byte")]
@@ -86,17 +86,14 @@ pub(crate) async fn backup(client: &AgentClient, file: &Path, options: BackupOpt
     Ok(())
 }
 
-async fn write_file(
-    client: &AgentClient,
-    file: &Path,
-    force: bool,
-    without_states: bool,
-) -> Result<BackupReport, CommandFailure> {
+async fn write_file(client: &AgentClient, file: &Path, options: BackupOptions) -> Result<BackupReport, CommandFailure> {
+    let BackupOptions { force, without_states, without_quorum, .. } = options;
     let absolute = std::path::absolute(file).map_err(|error| {
         CommandFailure::usage(format!("backup: {}: {error}. Specify the path of a file", file.display()))
     })?;
     let name = format!("backup {}", absolute.display());
-    let (done, _) = client.operation(request::Backup { file: absolute, force, without_states }, &name).await?;
+    let (done, _) =
+        client.operation(request::Backup { file: absolute, force, without_states, without_quorum }, &name).await?;
     Ok(done)
 }
 
@@ -172,9 +169,9 @@ pub(crate) async fn restore(args: RestoreArgs, as_json: bool) -> CommandOutcome 
          Repeat any `odeon token revoke` and `odeon evict` since the backup.",
     );
     let uses_database = matches!(done.states, RestoredStates::Database(_) | RestoredStates::DatabaseUntouched(_));
-    let state = if uses_database { " --state URL" } else { "" };
+    let state = if uses_database { "ODEON_STATE=URL " } else { "" };
     output::line(format!(
-        "now start the agent, adding its usual flags such as --worker and --secret-file: odeon agent --name {} --data {}{state}",
+        "now start the agent, adding its usual flags such as --worker and --secret-file: {state}odeon agent --name {} --data {}",
         request.name,
         request.data.display()
     ));
@@ -188,7 +185,7 @@ fn states(done: &Restored, request: &RestoreRequest) -> String {
         RestoredStates::Unused => format!("Restored {builds}. The cluster had no durable actors."),
         RestoredStates::BuiltIn => format!("Restored {states} and {builds}."),
         RestoredStates::Database(database) => {
-            format!("Wrote {states} to {database}, and restored {builds}. Start the agent with --state.")
+            format!("Wrote {states} to {database}, and restored {builds}. Start the agent with ODEON_STATE.")
         }
         RestoredStates::Missing => format!(
             "The states were NOT restored. Durable actors will not start until you run `odeon state import FILE`,\n\
@@ -198,13 +195,13 @@ fn states(done: &Restored, request: &RestoreRequest) -> String {
         RestoredStates::DatabaseUntouched(database)
             if request.database.is_some() || request.without_states || count == 0 =>
         {
-            format!("The states stay as they are in {database}. Start the agent with --state.")
+            format!("The states stay as they are in {database}. Start the agent with ODEON_STATE.")
         }
         RestoredStates::DatabaseUntouched(database) => {
             format!(
-                "The states stay as they are in {database}. Start the agent with --state. If that database is \
+                "The states stay as they are in {database}. Start the agent with ODEON_STATE. If that database is \
                  lost, restore again\n\
-                 with --state and an empty database, or use the backup's {states} with `odeon state adopt built-in`."
+                 with an empty database in ODEON_STATE, or use the backup's {states} with `odeon state adopt built-in`."
             )
         }
     }

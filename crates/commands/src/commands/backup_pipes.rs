@@ -1,5 +1,6 @@
 //! The backups whose bytes pass through this process: `odeon backup -`, a remote backup and `odeon restore -`.
 
+use super::backup::BackupOptions;
 use crate::{client::AgentClient, failure::CommandFailure, signals};
 use odeon_node::{identity, recovery::BackupError};
 use odeon_protocol::{
@@ -17,7 +18,7 @@ use std::{
 pub(super) const PIPE: &str = "-";
 
 /// Fetches a backup from the agent, and writes it to standard output.
-pub(super) async fn write(client: &AgentClient, without_states: bool) -> Result<BackupReport, CommandFailure> {
+pub(super) async fn write(client: &AgentClient, options: BackupOptions) -> Result<BackupReport, CommandFailure> {
     let mut output = io::stdout();
     if output.is_terminal() {
         return Err(CommandFailure::usage(
@@ -25,18 +26,17 @@ pub(super) async fn write(client: &AgentClient, without_states: bool) -> Result<
         ));
     }
     let failed = |error| CommandFailure::failed(format!("backup: the output is incomplete: {error}"));
-    fetch(client, without_states, &mut output, &failed).await
+    fetch(client, options, &mut output, &failed).await
 }
 
 /// Fetches a backup into a private file, which gets its name when it is complete.
 pub(super) async fn download(
     client: &AgentClient,
     path: &Path,
-    force: bool,
-    without_states: bool,
+    options: BackupOptions,
 ) -> Result<BackupReport, CommandFailure> {
     let check_free = || match path.symlink_metadata() {
-        Ok(_) if !force => Err(CommandFailure::failed(BackupError::Exists(path.to_owned()))),
+        Ok(_) if !options.force => Err(CommandFailure::failed(BackupError::Exists(path.to_owned()))),
         _ => Ok(()),
     };
     check_free()?;
@@ -45,7 +45,7 @@ pub(super) async fn download(
     let partial = path.with_added_extension(format!("{}.new", std::process::id()));
     let (partial, mut file) = TemporaryFile::create(partial).map_err(failed)?;
     let report = tokio::select! {
-        report = fetch(client, without_states, &mut file, &failed) => report?,
+        report = fetch(client, options, &mut file, &failed) => report?,
         Ok(()) = signals::wait() => return Err(CommandFailure::failed("backup: interrupted. No file was written")),
     };
     file.sync_all().map_err(failed)?;
@@ -57,11 +57,12 @@ pub(super) async fn download(
 
 async fn fetch(
     client: &AgentClient,
-    without_states: bool,
+    options: BackupOptions,
     output: &mut dyn Write,
     failed: &dyn Fn(io::Error) -> CommandFailure,
 ) -> Result<BackupReport, CommandFailure> {
-    let stream = client.call(request::StreamBackup { without_states }).await?;
+    let BackupOptions { without_states, without_quorum, .. } = options;
+    let stream = client.call(request::StreamBackup { without_states, without_quorum }).await?;
     loop {
         match client.call(request::ReadBackup { stream }).await? {
             BackupPart::Bytes(text) => {

@@ -39,7 +39,7 @@ pub(crate) async fn deploy(
     let mut deploy = system.deploy(name, build.path());
     deploy = args.requires.into_iter().fold(deploy, Deploy::requires);
     deploy = args.args.into_iter().fold(deploy, Deploy::args);
-    deploy = args.env.into_iter().fold(deploy, Deploy::env);
+    deploy = deploy.unset_env(args.unset_env).env(args.env);
     deploy = args.listen.into_iter().fold(deploy, Deploy::listen);
     one(args.memory.into_iter().fold(deploy, Deploy::memory), Some(&build), &args.rollout, as_json).await
 }
@@ -78,7 +78,7 @@ async fn roll_out(
     how: &RolloutArgs,
     as_json: bool,
 ) -> Result<Deployed, CommandFailure> {
-    let translate = if matches!(build, Some(Deployable::Packed { .. })) { in_python_terms } else { str::to_owned };
+    let translate = if matches!(build, Some(Deployable::Packed(_))) { in_python_terms } else { str::to_owned };
     let say = |text: String| if as_json { output::note(translate(&text)) } else { output::line(translate(&text)) };
     let failure = |error| {
         let CommandFailure { code, text, .. } = failure(error);
@@ -103,15 +103,9 @@ async fn roll_out(
     let what =
         if aborted && version == 0 { String::new() } else { format!("version {version} for {}: ", hosts.join(", ")) };
     say(format!("{name}: {what}{}", changes.join(", ")));
-    let with_bundle = |mut deployed: Deployed| {
-        if let Some(Deployable::Packed { plan, .. }) = build {
-            deployed.plan.extend_from_slice(plan);
-        }
-        deployed
-    };
     let finished = async {
-        plan_lines(&with_bundle(rollout.review(progress).await?.clone())).into_iter().for_each(say);
-        rollout.finish(progress).await.map(with_bundle)
+        plan_lines(rollout.review(progress).await?).into_iter().for_each(say);
+        rollout.finish(progress).await
     };
     let deployed = tokio::select! {
         deployed = finished => deployed.map_err(failure)?,
@@ -201,7 +195,7 @@ impl DeclaredWorker {
             return Err(TableError::Unquoted { value: value.clone() });
         }
         let memory = size(self.memory.as_deref().unwrap_or("0"))?;
-        let deploy = system.deploy(name, path).requires(&self.requires).listen(&self.listen).memory(memory);
+        let deploy = system.deploy(name, path).requires(&self.requires).listen(&self.listen).memory(memory).clear_env();
         Ok(deploy.args(self.args.iter().map(bare)).env(self.env.iter().map(|(key, value)| (key, bare(value)))))
     }
 }

@@ -129,6 +129,12 @@ async fn show_page(
     if let Some(next) = page.next {
         output::note(format!("more may follow. Continue with --after {next:?}"));
     }
+    // A host that is down has no running actors, but archived actors exist while their store is down.
+    if list == ListKind::Names && !page.missing.is_empty() {
+        return Err(CommandFailure::failed(
+            "names: the archived actors are missing, because the state store did not respond",
+        ));
+    }
     output::missing_hosts(&page.missing);
     Ok(())
 }

@@ -18,6 +18,9 @@ use tokio::time::timeout;
 pub(crate) async fn create(client: &AgentClient, args: CreateArgs, as_json: bool) -> CommandOutcome {
     let fields = args.args.as_deref().map(|text| parse("create", text)).transpose()?;
     let made = client.create(&args, fields).await?;
+    if !made.created && args.args.is_some() {
+        output::note("The name already has an actor, which keeps its own arguments");
+    }
     if as_json {
         output::json(&made);
     } else {

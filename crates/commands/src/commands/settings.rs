@@ -1,6 +1,7 @@
 //! Builds an [`AgentConfig`] from flags, environment variables and the configuration file.
 
 use crate::{args::AgentArgs, failure::CommandFailure, from_environment, python, toml_errors};
+use clap::Args;
 use odeon::client::state_directory;
 use odeon_node::{
     capability,
@@ -13,6 +14,7 @@ use std::{
     collections::BTreeMap,
     ffi::OsString,
     fmt::Display,
+    io,
     net::{Ipv4Addr, Ipv6Addr, SocketAddr, ToSocketAddrs},
     path::{Path, PathBuf},
     time::Duration,
@@ -84,28 +86,12 @@ struct File {
     log_format: Option<String>,
 }
 
-/// The keys of [`File`]. They are rejected below `[capability]`, where they would be mistaken for capabilities.
-const SETTINGS: [&str; 19] = [
-    "name",
-    "listen",
-    "advertise",
-    "data",
-    "socket",
-    "http",
-    "bootstrap",
-    "join",
-    "token",
-    "token_file",
-    "token_out",
-    "http_token_file",
-    "capability",
-    "worker",
-    "worker_listen",
-    "witness",
-    "leave_on_stop",
-    "log",
-    "log_format",
-];
+/// Returns whether a key is a setting of the agent. Below `[capability]`, it would be mistaken for a capability.
+fn is_setting(key: &str) -> bool {
+    let flag = key.replace('_', "-");
+    let agent = AgentArgs::augment_args(clap::Command::new("agent"));
+    agent.get_arguments().any(|argument| !argument.is_hide_set() && argument.get_long() == Some(&flag))
+}
 
 /// The values of a repeatable flag, in any of the forms that the file allows.
 #[derive(Debug, Default, Deserialize)]
@@ -145,11 +131,8 @@ impl From<SettingValue> for CapabilitySettings {
         let SettingValue::Table(table) = written else {
             return Self { texts: Texts::from(written).0, misplaced: None };
         };
-        let is_misplaced = |(key, value): &(&String, &toml::Value)| {
-            // `state` is a valid capability name, but a database URL would reveal its password to all hosts.
-            let is_store = *key == "state" && value.as_str().is_some_and(|text| text.contains("://"));
-            is_store || SETTINGS.contains(&&*key.replace('-', "_")) || value.is_array() || value.is_table()
-        };
+        let is_misplaced =
+            |(key, value): &(&String, &toml::Value)| is_setting(key) || value.is_array() || value.is_table();
         let misplaced = table.iter().find(is_misplaced).map(|(key, _)| key.clone());
         let text = |(key, value): (&String, &toml::Value)| match value {
             toml::Value::String(text) => format!("{key}={}", Value::Text(text.clone())),
@@ -354,7 +337,10 @@ fn read_file(path: &Path) -> Result<File, CommandFailure> {
             |(_, line): &(usize, &str)| line.trim_start().trim_start_matches(['"', '\'']).starts_with(&**key);
         // The key is below its section header, so use its last occurrence.
         let line = text.lines().enumerate().filter(is_there).last().map_or(1, |(number, _)| number + 1);
-        return Err(wrong(format!("line {line}: {key:?} is not a capability. Put settings above the first [section]")));
+        return Err(wrong(format!(
+            "line {line}: {key:?} is not a capability. Put settings above the first [section]. For a capability with the name \
+             of a setting, write `capability = [\"{key}=VALUE\"]` there"
+        )));
     }
     Ok(file)
 }
@@ -389,11 +375,17 @@ fn machine_name() -> Result<String, CommandFailure> {
 }
 
 fn resolve(flag: &str, text: &str, port: u16) -> Result<SocketAddr, CommandFailure> {
-    let advice = |why: &dyn std::fmt::Display| {
-        CommandFailure::usage(format!("agent: {flag} {text}: {why}. Use host:port, with an IPv6 address in brackets"))
+    let failure = |error: io::Error| match error.kind() {
+        io::ErrorKind::InvalidInput => CommandFailure::usage(format!(
+            "agent: {flag} {text}: {error}. Use host:port, with an IPv6 address in brackets"
+        )),
+        // A supervisor repeats the start after this exit code, and the name server may be up by then.
+        _ => CommandFailure::failed(format!(
+            "agent: {flag} {text}: {error}. Check the name in host:port, or use an IP address"
+        )),
     };
-    let mut found = with_port(text.trim(), port).to_socket_addrs().map_err(|error| advice(&error))?;
-    found.next().ok_or_else(|| advice(&"no such host"))
+    let mut found = with_port(text.trim(), port).to_socket_addrs().map_err(failure)?;
+    found.next().ok_or_else(|| failure(io::Error::other("no such host")))
 }
 
 fn pairs(flag: &str, form: &str, texts: &[String]) -> Result<Vec<(String, String)>, CommandFailure> {
@@ -479,6 +471,19 @@ mod tests {
             let wrong = of_file(text).unwrap_err();
             assert!(wrong.contains("line 4") && wrong.contains(key) && wrong.contains("above"), "{wrong}");
         }
+    }
+
+    #[test]
+    fn every_key_of_the_file_is_refused_below_the_capabilities() {
+        // The error for an unknown key lists the known ones.
+        let known = toml::from_str::<File>("unknown = 1").unwrap_err().to_string();
+        let keys: Vec<_> = known.split('`').skip(3).step_by(2).collect();
+        assert!(keys.contains(&"backup_every") && keys.contains(&"http-cert") && keys.contains(&"state"), "{known}");
+        for key in keys {
+            let wrong = of_file(&format!("[capability]\n{key} = '1h'")).unwrap_err();
+            assert!(wrong.contains("is not a capability"), "{key}: {wrong}");
+        }
+        assert!(of_file("capability = ['state=ohio']").unwrap().capabilities.contains_key("state"));
     }
 
     #[test]

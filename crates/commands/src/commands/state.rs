@@ -2,7 +2,7 @@
 
 use super::{
     recovery::NOT_EXACTLY_ONCE,
-    state_file::{self, ExportOptions},
+    state_file::{self, ExportOptions, ImportOptions},
     tables,
 };
 use crate::{
@@ -15,9 +15,10 @@ use crate::{
 use odeon::client::state_to_json;
 use odeon_protocol::{
     api::{AdoptReply, StoredState, StoredStates, request},
+    shape::read_fields,
     state::unhex,
 };
-use serde_json::Value;
+use serde_json::{Map, Value};
 use std::time::SystemTime;
 
 const IMPORT_FIRST: &str = "States are not copied from another store, so an actor that has no state in this one \
@@ -30,24 +31,26 @@ pub(crate) async fn run(client: &AgentClient, command: StateCommand, as_json: bo
         StateCommand::List => list(client, as_json).await,
         StateCommand::Show { target } => {
             let shown = client.call(request::ShowState { name: target.clone() }).await?;
-            let (fields, _) = read(&target, Some(&shown.state))?;
-            output::json(&fields);
+            let fields = read_fields(&unhex(&shown.state).unwrap_or_default())
+                .map_err(|error| CommandFailure::failed(format!("{target}: {error}")))?;
+            output::json(&Map::from_iter(fields.iter().map(|field| (field.name.clone(), shown.hidden.show(field)))));
             Ok(())
         }
         StateCommand::Rows { target, table, after, limit } => {
             tables::print_rows(client, (&target, table.as_deref()), after.as_deref(), limit as usize, as_json).await
         }
         StateCommand::Check => tables::check(client, as_json).await,
-        StateCommand::Export { file, no_count, skip_lost_rows, use_older_rows } => {
+        StateCommand::Export { file, overwrite, no_count, skip_lost_rows, use_older_rows } => {
             let lost_rows = match (skip_lost_rows, use_older_rows) {
                 (_, true) => tables::LostRows::UseOlder,
                 (true, false) => tables::LostRows::Skip,
                 (false, false) => tables::LostRows::Fail,
             };
-            state_file::export(client, &file, ExportOptions { is_counted: !no_count, lost_rows }, as_json).await
+            let options = ExportOptions { is_counted: !no_count, lost_rows };
+            state_file::export(client, &file, overwrite, options, as_json).await
         }
-        StateCommand::Import { file, replace, partial } => {
-            state_file::import(client, &file, replace, partial, as_json).await
+        StateCommand::Import { file, replace, partial, allow_data_loss } => {
+            state_file::import(client, &file, ImportOptions { replace, partial, allow_data_loss }, as_json).await
         }
         StateCommand::Adopt { store } if store == "built-in" => {
             let done = client.call_json(request::AdoptStore { host: None }).await?;

@@ -36,8 +36,8 @@ pub(crate) async fn run(client: &AgentClient, command: TokenCommand, as_json: bo
                 ));
             } else {
                 output::note(format!(
-                    "run this on the new host, adding --worker for each worker that it should run: odeon agent --join \
-                     {join} --token {token}"
+                    "run this on the new host, adding --worker for each worker that it should run: \
+                     ODEON_TOKEN={token} odeon agent --join {join}"
                 ));
             }
         }

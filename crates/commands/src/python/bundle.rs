@@ -24,7 +24,7 @@ pub(crate) enum Deployable {
     /// An executable, or a bundle that was packed earlier.
     Given(PathBuf),
     /// A new bundle. Its file is already unlinked, so that an interrupted rollout leaves nothing behind.
-    Packed { file: File, plan: Vec<String> },
+    Packed(File),
 }
 
 impl Deployable {
@@ -46,7 +46,7 @@ impl Deployable {
     pub(crate) fn path(&self) -> PathBuf {
         match self {
             Self::Given(path) => path.clone(),
-            Self::Packed { file, .. } => format!("/proc/self/fd/{}", file.as_raw_fd()).into(),
+            Self::Packed(file) => format!("/proc/self/fd/{}", file.as_raw_fd()).into(),
         }
     }
 }
@@ -60,20 +60,14 @@ async fn pack(source: &Path, no_dependencies: bool) -> Result<Deployable, Progra
     let (version, python) = probe(&Search::from_environment().preferred()?).await?;
     output::note(format!("packing {} for {version} with {}", source.display(), python.display()));
     let bundle = tempfile::NamedTempFile::new().map_err(ProgramFault::TemporaryFile)?;
-    let plan = tempfile::NamedTempFile::new().map_err(ProgramFault::TemporaryFile)?;
     let mut command = Command::new(&python);
-    // The bundler adds lines to the plan through this file. One of an earlier release would refuse a flag.
-    command.env("ODEON_BUNDLE_PLAN", plan.path());
     // `-P` keeps the modules in the current folder from replacing those of the bundler.
     command.args(["-P", "-m", "odeon.bundle"]).args(no_dependencies.then_some("--no-dependencies"));
     command.arg("--").arg(source).arg(bundle.path()).stdin(Stdio::null()).stdout(std::io::stderr());
     let status =
         command.status().await.map_err(|error| ProgramFault::BundlerSpawn { python: python.clone(), error })?;
     match status.code() {
-        Some(0) => {
-            let plan = std::io::read_to_string(plan).map_err(ProgramFault::Unreadable)?;
-            Ok(Deployable::Packed { file: bundle.into_file(), plan: plan.lines().map(str::to_owned).collect() })
-        }
+        Some(0) => Ok(Deployable::Packed(bundle.into_file())),
         Some(REFUSED) => Err(ProgramFault::Refused),
         _ => Err(ProgramFault::BundlerFailed { python, status }),
     }

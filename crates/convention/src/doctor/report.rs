@@ -154,6 +154,8 @@ pub struct DiskReport {
     pub bytes: u64,
     /// The free space that is available to this user.
     pub free_bytes: u64,
+    /// Whether its file system is in memory, so that a reboot erases it.
+    pub is_in_memory: bool,
     /// The key files that other users of the machine can read.
     pub exposed: Vec<String>,
     /// The latency of small synced writes.

@@ -17,9 +17,19 @@
 //! - **ID-5.** A host that has learned that its log predates a recovery of the name directory refuses to start again.
 //! - **ID-6.** A log is never reused in another cluster, because its entries would be mistaken for that cluster's entries.
 //! - **ID-7.** The record keeps the version of an earlier release until [`DataDir::mark_migrated`], so that release can still open it.
+//! - **ID-8.** The record has a checksum. If the record is lost, no new cluster is formed over the other files.
+
+mod error;
+
+pub use error::DataDirError;
+pub(crate) use error::REPAIR;
 
 use odeon_cluster::forming::Promise;
-use odeon_protocol::{Boot, ConventionId, NodeId};
+use odeon_protocol::{
+    Boot, ConventionId, NodeId,
+    checked_json::{self, Checked},
+};
+use odeon_transport::os::create_private_folder;
 use parking_lot::Mutex;
 use rustix::{
     fs::{FlockOperation, flock},
@@ -27,14 +37,15 @@ use rustix::{
 };
 use serde::{Deserialize, Serialize};
 use std::{
-    fs::{self, DirBuilder, File, OpenOptions},
+    fs::{self, File, OpenOptions},
     io::{self, Write},
-    os::unix::fs::{DirBuilderExt, MetadataExt, OpenOptionsExt},
+    os::unix::fs::{MetadataExt, OpenOptionsExt},
     path::{Path, PathBuf},
     time::UNIX_EPOCH,
 };
 
-const RECORD: &str = "identity.json";
+/// The file with the identity record.
+pub const RECORD: &str = "identity.json";
 const LOCK: &str = "lock";
 /// The file that explains why an agent has not been admitted yet.
 pub(crate) const WAITS: &str = "waits-for";
@@ -46,90 +57,6 @@ pub const STATES: &str = "states.redb";
 const VERSION: u32 = 2;
 /// The number of hosts whose notices of a fork are kept.
 const FORKS_MAX: usize = 16;
-
-/// The reason why a data directory cannot be used.
-#[derive(Debug, thiserror::Error)]
-pub enum DataDirError {
-    /// Another agent is using the data directory.
-    #[error(
-        "the data directory {} is in use by another agent. Stop that agent, or choose another directory with --data",
-        .0.display()
-    )]
-    InUse(PathBuf),
-    /// A file system operation failed.
-    #[error(
-        "cannot {doing} the data directory {}: {source}. Check its owner and free space, or choose another directory \
-         with --data", path.display()
-    )]
-    Io {
-        /// The data directory.
-        path: PathBuf,
-        /// The operation that failed, as the words between "cannot" and "the data directory".
-        doing: &'static str,
-        /// Why it failed.
-        source: io::Error,
-    },
-    /// The data directory belongs to another user, who could not access files that this user writes.
-    #[error(
-        "the data directory {} belongs to user {owner}, but this process runs as user {me}. Run it as the owner, for \
-         example with `sudo -u '#{owner}'`", path.display()
-    )]
-    OtherOwner {
-        /// The data directory.
-        path: PathBuf,
-        /// The owner's user id.
-        owner: u32,
-        /// The user id of this process.
-        me: u32,
-    },
-    /// The identity record is damaged or has an unknown format.
-    #[error(
-        "identity.json in the data directory {} cannot be parsed ({why}). Restore it, or choose another directory \
-         with --data and join again", path.display()
-    )]
-    Damaged {
-        /// The data directory.
-        path: PathBuf,
-        /// What is wrong with it.
-        why: String,
-    },
-    /// The data directory belongs to another host.
-    #[error(
-        "the data directory {} belongs to host {recorded}, not {wanted}. Start with --name {recorded}, or choose \
-         another directory with --data", path.display()
-    )]
-    OtherHost {
-        /// The data directory.
-        path: PathBuf,
-        /// The host name that is stored in it.
-        recorded: String,
-        /// The host name that was requested.
-        wanted: String,
-    },
-    /// The data directory has no identity record.
-    #[error("the data directory {} has no identity.json. Specify a host's data directory with --data", .0.display())]
-    Empty(PathBuf),
-    /// The data directory is not empty.
-    #[error("the data directory {} already contains {found}. Choose an empty directory with --data", path.display())]
-    NotEmpty {
-        /// The data directory.
-        path: PathBuf,
-        /// A description of its contents.
-        found: &'static str,
-    },
-    /// Generating a key failed.
-    #[error("cannot generate this host's key: {0}")]
-    Key(String),
-    /// The host had a Raft log, but the file is missing or empty.
-    #[error(
-        "this host was a voter, but directory.redb in the data directory {} is missing or empty. Restore the file, or \
-         remove the whole data directory, evict this host and join again", path.display()
-    )]
-    Forgotten {
-        /// The data directory.
-        path: PathBuf,
-    },
-}
 
 /// The address of another member. It is persisted so that the agent can find its cluster after a restart.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -159,7 +86,7 @@ pub struct Belonging {
     pub formed: bool,
     /// The members through which to rejoin the cluster.
     pub peers: Vec<KnownPeer>,
-    /// Whether this agent's Raft log was ever written.
+    /// Whether this agent's Raft log was ever created.
     pub raft: bool,
     /// The recovery of the name directory that this agent belongs to, or 0 if there was none. The Raft log may record a later one.
     #[serde(default)]
@@ -234,7 +161,7 @@ impl DataDir {
         new_key: impl FnOnce() -> Result<String, String>,
     ) -> Result<Self, DataDirError> {
         let io = |doing: &'static str| move |source| DataDirError::Io { path: path.to_owned(), doing, source };
-        DirBuilder::new().recursive(true).mode(0o700).create(path).map_err(io("create"))?;
+        create_private_folder(path).map_err(io("create"))?;
         let lock = lock(path)?;
         // Without a reserve, the first write reports a full disk.
         drop(odeon_sys::reserve::draw(path));
@@ -281,8 +208,7 @@ impl DataDir {
         if !path.join(RECORD).exists() {
             return Err(DataDirError::Empty(path.to_owned()));
         }
-        check_owner(path)?;
-        let lock = lock(path)?;
+        let lock = lock_stopped(path)?;
         let record = read(path)?.ok_or_else(|| DataDirError::Empty(path.to_owned()))?;
         Ok(Self::of(path, record, lock))
     }
@@ -292,7 +218,20 @@ impl DataDir {
     /// # Errors
     /// Returns `NotEmpty` if the data directory already has contents, and `Io` for file system errors.
     pub fn prepare(path: &Path, host: &str, key: String, belonging: Belonging) -> Result<Self, DataDirError> {
-        let lock = lock_empty(path)?;
+        Self::create(path, lock_empty(path)?, host, key, belonging)
+    }
+
+    /// Writes a new identity record to a locked data directory.
+    ///
+    /// # Errors
+    /// Returns `Io` for file system errors.
+    pub fn create(
+        path: &Path,
+        lock: File,
+        host: &str,
+        key: String,
+        belonging: Belonging,
+    ) -> Result<Self, DataDirError> {
         let belonging = Some(belonging);
         let record = IdentityRecord {
             version: VERSION,
@@ -381,6 +320,13 @@ impl DataDir {
     #[must_use]
     pub fn belonging(&self) -> Option<Belonging> {
         self.record.lock().belonging.clone()
+    }
+
+    /// Returns whether the record names no cluster, although the data directory has the files of one.
+    #[must_use]
+    pub fn has_lost_identity(&self) -> bool {
+        let record = self.record.lock();
+        record.belonging.is_none() && record.left.is_none() && has_cluster_files(&self.path)
     }
 
     /// Records that this host has joined a cluster.
@@ -483,6 +429,12 @@ pub fn host_of(path: &Path) -> Option<String> {
     read(path).ok()?.map(|record| record.host)
 }
 
+/// Returns whether the data directory belongs to a member of a cluster.
+#[must_use]
+pub fn is_member(path: &Path) -> bool {
+    read(path).ok().flatten().is_some_and(|record| record.belonging.is_some())
+}
+
 /// Returns what the data directory's agent is waiting for, if it is running but has not been admitted yet.
 #[must_use]
 pub fn waits_for(path: &Path) -> Option<String> {
@@ -490,12 +442,23 @@ pub fn waits_for(path: &Path) -> Option<String> {
     matches!(lock(path), Err(DataDirError::InUse(_))).then_some(text)
 }
 
+/// Returns whether the data directory has a Raft log or a replica.
+#[must_use]
+pub fn has_cluster_files(path: &Path) -> bool {
+    [DIRECTORY, STATES].iter().any(|name| path.join(name).exists())
+}
+
+/// Locks the data directory of a stopped agent, without reading it.
+pub fn lock_stopped(path: &Path) -> Result<File, DataDirError> {
+    check_owner(path)?;
+    lock(path)
+}
+
 /// Creates and locks a data directory that belongs to no host yet.
 pub fn lock_empty(path: &Path) -> Result<File, DataDirError> {
     let io = |source| DataDirError::Io { path: path.to_owned(), doing: "create", source };
-    DirBuilder::new().recursive(true).mode(0o700).create(path).map_err(io)?;
-    check_owner(path)?;
-    let lock = lock(path)?;
+    create_private_folder(path).map_err(io)?;
+    let lock = lock_stopped(path)?;
     match [RECORD, DIRECTORY].into_iter().find(|found| path.join(found).exists()) {
         Some(found) => Err(DataDirError::NotEmpty { path: path.to_owned(), found }),
         None => Ok(lock),
@@ -529,15 +492,18 @@ fn read(path: &Path) -> Result<Option<IdentityRecord>, DataDirError> {
             return Err(DataDirError::Io { path: path.to_owned(), doing: "read identity.json in", source });
         }
     };
-    let record: IdentityRecord = serde_json::from_slice(&text).map_err(|error| damaged(error.to_string()))?;
-    if !(1..=VERSION).contains(&record.version) {
-        return Err(damaged(format!("it has version {}, but this Odeon build uses version {VERSION}", record.version)));
+    let Checked::<IdentityRecord> { value: record, has_checksum } =
+        checked_json::from_slice(&text).map_err(|error| damaged(error.to_string()))?;
+    match record.version {
+        // Version 1 had no checksum.
+        version if version != 1 && !has_checksum => Err(damaged("its checksum is missing".to_owned())),
+        version if version > VERSION => Err(DataDirError::LaterVersion { path: path.to_owned(), version }),
+        _ => Ok(Some(record)),
     }
-    Ok(Some(record))
 }
 
 fn write(path: &Path, record: &IdentityRecord) -> Result<(), DataDirError> {
-    let text = serde_json::to_vec_pretty(record)
+    let text = checked_json::to_vec(record)
         .map_err(|error| DataDirError::Damaged { path: path.to_owned(), why: error.to_string() })?;
     replace(&path.join(RECORD), &text).map_err(|source| DataDirError::Io {
         path: path.to_owned(),

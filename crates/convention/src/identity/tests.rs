@@ -1,4 +1,5 @@
 use super::*;
+use odeon_protocol::damage::Damage;
 
 fn open(path: &Path, host: &str) -> Result<DataDir, DataDirError> {
     DataDir::open(path, host, || Ok("key".into()))
@@ -114,12 +115,13 @@ fn each_convention_finds_its_own_log() {
 fn an_older_record_without_recovery_fields_is_read() {
     let dir = tempfile::tempdir().unwrap();
     open(dir.path(), "one").unwrap().update(|kept| *kept = Some(belonging())).unwrap();
-    let text = fs::read_to_string(dir.path().join(RECORD)).unwrap();
-    let older: Vec<&str> =
-        text.lines().filter(|line| !line.contains("recovery") && !line.contains("superseded")).collect();
-    let older = older.join("\n").replace("\"raft\": false,", "\"raft\": false");
-    assert!(older.len() + 40 < text.len(), "{older}");
-    fs::write(dir.path().join(RECORD), older).unwrap();
+    let text = fs::read(dir.path().join(RECORD)).unwrap();
+    let mut older = checked_json::from_slice::<serde_json::Value>(&text).unwrap().value;
+    older["version"] = 1.into();
+    for field in ["recovery", "recovery_proof", "superseded"] {
+        older["belonging"].as_object_mut().unwrap().remove(field).unwrap();
+    }
+    fs::write(dir.path().join(RECORD), older.to_string()).unwrap();
     let kept = open(dir.path(), "one").unwrap().belonging().unwrap();
     assert_eq!((kept.recovery, kept.superseded), (0, false));
 }
@@ -147,8 +149,29 @@ fn only_an_empty_directory_is_prepared() {
 }
 
 #[test]
-fn a_damaged_record_is_reported() {
+fn every_flipped_bit_and_every_cut_of_the_record_is_reported() {
     let dir = tempfile::tempdir().unwrap();
-    fs::write(dir.path().join(RECORD), b"{").unwrap();
-    assert!(matches!(open(dir.path(), "one"), Err(DataDirError::Damaged { .. })));
+    open(dir.path(), "one").unwrap().enter(belonging()).unwrap();
+    let bytes = fs::read(dir.path().join(RECORD)).unwrap();
+    let flips = (0..bytes.len() * 8).map(|bit| Damage::FlippedBit(bit / 8, bit as u8 % 8));
+    for damage in flips.chain((0..bytes.len()).map(Damage::Cut)) {
+        fs::write(dir.path().join(RECORD), damage.apply(bytes.clone()).unwrap()).unwrap();
+        assert!(matches!(read(dir.path()), Err(DataDirError::Damaged { .. })), "{damage:?}");
+    }
+}
+
+#[test]
+fn a_lost_record_is_noticed_unless_the_host_has_left_its_cluster() {
+    let dir = tempfile::tempdir().unwrap();
+    let host = open(dir.path(), "one").unwrap();
+    assert!(!host.has_lost_identity());
+    host.enter(belonging()).unwrap();
+    fs::write(host.states_file(), "states").unwrap();
+    host.leave().unwrap();
+    assert!(!host.has_lost_identity());
+    drop(host);
+    fs::remove_file(dir.path().join(RECORD)).unwrap();
+    for _ in 0..2 {
+        assert!(open(dir.path(), "one").unwrap().has_lost_identity());
+    }
 }

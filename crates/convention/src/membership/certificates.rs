@@ -1,4 +1,4 @@
-//! Renews this agent's certificate after two thirds of its lifetime.
+//! Renews this agent's certificate days before it expires, so that hosts with wrong clocks still accept it.
 //!
 //! An agent that has the CA key signs the new certificate itself, and other agents ask a voter. A certificate can also be invalid, because
 //! it has expired or was issued while a clock was ahead. The agent then renews it through the join protocol with its known key.
@@ -13,30 +13,28 @@ use odeon_protocol::directory::{Denied, Role};
 use odeon_sys::{clock::wall, task::run_blocking};
 use odeon_transport::{
     join::{JoinError, Refused},
-    tls::Certificate,
+    tls::{CLOCK_TOLERANCE, Certificate},
 };
 use std::{sync::Arc, time::Duration};
 use tokio::time::sleep;
 
 /// The maximum delay between two checks. It is short because the clock may be adjusted, and timers stop while the machine is suspended.
 const POLL_INTERVAL: Duration = Duration::from_secs(5);
-/// The delay between two renewals while this host's clock is behind, in which case renewing does not help.
-const CLOCK_BEHIND_DELAY: Duration = Duration::from_secs(600);
+/// The delay between two renewals while this host's clock differs from the issuer's, in which case renewing does not help.
+const WRONG_CLOCK_DELAY: Duration = Duration::from_secs(600);
 /// The delay between two attempts.
 const RETRY_DELAY: Duration = Duration::from_secs(2);
 /// The timeout for a voter to sign.
 const SIGN_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// A certificate that becomes valid more than this far in the future was issued while a clock was ahead. A smaller difference may mean that
-/// this host's clock is behind.
-const CLOCK_SKEW_MAX: Duration = Duration::from_secs(2 * 3600);
+/// A certificate from further in the future is renewed, because the clocks were set back. Peers still accept it at that point.
+const AHEAD_MAX: Duration = CLOCK_TOLERANCE.checked_div(3).unwrap();
 
 /// Keeps the certificate valid until the agent stops.
 pub(crate) async fn keep(shared: Arc<ConventionCore>, join_addresses: Vec<String>) {
     loop {
-        let left = shared.identity.renew_at().duration_since(wall()).unwrap_or_default();
-        if !left.is_zero() && !is_ahead(&shared) {
-            sleep(left.min(POLL_INTERVAL)).await;
+        if !is_due(&shared) {
+            sleep(shared.identity.renew_at().duration_since(wall()).unwrap_or_default().min(POLL_INTERVAL)).await;
             continue;
         }
         let renewed = match renew(&shared, &join_addresses).await {
@@ -50,13 +48,17 @@ pub(crate) async fn keep(shared: Arc<ConventionCore>, join_addresses: Vec<String
             Ok(()) => tracing::info!("renewed this host's certificate"),
             Err(error) => tracing::warn!(%error, "failed to renew this host's certificate; retrying"),
         }
-        // If even the new certificate is not valid yet, this host's clock is behind and renewing does not help.
-        sleep(if renewed.is_ok() && is_ahead(&shared) { CLOCK_BEHIND_DELAY } else { RETRY_DELAY }).await;
+        let delay = if renewed.is_ok() && is_due(&shared) { WRONG_CLOCK_DELAY } else { RETRY_DELAY };
+        sleep(delay).await;
     }
 }
 
+fn is_due(shared: &ConventionCore) -> bool {
+    shared.identity.renew_at() <= wall() || is_ahead(shared)
+}
+
 fn is_ahead(shared: &ConventionCore) -> bool {
-    shared.identity.not_before() > wall() + CLOCK_SKEW_MAX
+    shared.identity.issued_at() > wall() + AHEAD_MAX
 }
 
 /// Obtains a new certificate for this host's key.

@@ -101,7 +101,7 @@ pub(super) async fn dial(asker: &Arc<Identity>, node: NodeId, address: SocketAdd
 
 /// Returns a description and the address of an agent at one of these addresses, or `None` if none responds within 1.5 s. Each name that is
 /// slow to resolve can add another 1.5 s.
-pub(crate) async fn convention_at(join_addresses: &[String]) -> Result<Option<(String, String)>, TlsError> {
+pub async fn convention_at(join_addresses: &[String]) -> Result<Option<(String, String)>, TlsError> {
     // An identity from a throwaway cluster is enough, because the peer presents its certificate first.
     let throwaway = asker(NodeKey::create()?, &Authority::create(ConventionId(random().max(1)), wall())?)?;
     let mut asked = JoinSet::new();

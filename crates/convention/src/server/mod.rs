@@ -431,6 +431,7 @@ fn may_govern(proposer: Option<&Member>, command: &Command) -> bool {
             ReplicaCommand::Retire { .. }
             | ReplicaCommand::Adopt { .. }
             | ReplicaCommand::ReserveEpoch { .. }
+            | ReplicaCommand::OpenArchive
             | ReplicaCommand::EndImport,
         ) => is_in,
         Command::CreateToken { token, .. } => {

@@ -15,6 +15,7 @@ use super::{
     pending::WriteGroup,
     writer::{SnapshotPart, Write},
 };
+use crate::identity::REPAIR;
 use odeon_cluster::directory::{Command, Directory, Draft};
 use odeon_protocol::level::{FEATURE_LEVEL, FIRST_LEVEL, decode_known};
 use odeon_sys::medium::Medium;
@@ -60,17 +61,19 @@ pub(super) struct FoundFile {
     pub(super) recovery: u64,
 }
 
-/// Never advises to delete a file that is merely inaccessible, because it may be the last good copy.
-fn advice(error: &redb::Error) -> &'static str {
+/// Returns whether the error is in the file's contents, and not in the access to it.
+fn is_corruption(error: &redb::Error) -> bool {
     use io::ErrorKind::{PermissionDenied, QuotaExceeded, ReadOnlyFilesystem, StorageFull};
-    let is_outside =
-        |error: &io::Error| matches!(error.kind(), PermissionDenied | QuotaExceeded | ReadOnlyFilesystem | StorageFull);
     match error {
-        redb::Error::Io(error) if is_outside(error) => {
-            "Check the free disk space and the file's owner. Do not delete the file"
+        redb::Error::Io(error) => {
+            !matches!(error.kind(), PermissionDenied | QuotaExceeded | ReadOnlyFilesystem | StorageFull)
         }
-        _ => "Restore the file, or remove the data directory and join again",
+        _ => true,
     }
+}
+
+fn advice(error: &redb::Error) -> &'static str {
+    if is_corruption(error) { REPAIR } else { "Check the free disk space and the file's owner. Do not delete the file" }
 }
 
 /// The reason why the name directory file cannot be used.
@@ -86,8 +89,7 @@ pub enum OpenError {
     },
     /// Entries are missing.
     #[error(
-        "the log in the name directory file {} has a gap before entry {before}. Restore a backup, or use another \
-         voter's data directory",
+        "the log in the name directory file {} has a gap before entry {before}. {REPAIR}",
         path.display()
     )]
     Gap {
@@ -98,8 +100,7 @@ pub enum OpenError {
     },
     /// A part of the snapshot is missing.
     #[error(
-        "the snapshot in the name directory file {} is missing part {number} of {parts}. Restore a backup, or use \
-         another voter's data directory",
+        "the snapshot in the name directory file {} is missing part {number} of {parts}. {REPAIR}",
         path.display()
     )]
     Part {
@@ -138,6 +139,18 @@ pub enum OpenError {
         /// The underlying error.
         why: String,
     },
+}
+
+impl OpenError {
+    /// Returns whether the file is missing or damaged. Otherwise it is inaccessible, or another release can read it.
+    #[must_use]
+    pub fn is_damage(&self) -> bool {
+        match self {
+            Self::File { source, .. } => is_corruption(source),
+            Self::Gap { .. } | Self::Part { .. } => true,
+            Self::Later { .. } | Self::Content { .. } => false,
+        }
+    }
 }
 
 /// Reads a file that no agent has open. See [`super::rebuild`].

@@ -139,7 +139,7 @@ async fn an_invalid_file_is_named_in_the_error() {
     let path = dir.path().join("directory.redb");
     std::fs::write(&path, b"this is no database").unwrap();
     let error = open(&Medium::File(path.clone()), Arc::new(watch::Sender::new(0))).err().unwrap().to_string();
-    assert!(error.contains("directory.redb") && error.contains("Restore the file"), "{error}");
+    assert!(error.contains("directory.redb") && error.contains("`odeon recover`"), "{error}");
 }
 
 /// Corruption anywhere in the file is either reported or harmless.

@@ -93,10 +93,12 @@ impl From<odeon::Error> for Problem {
             odeon::Error::Full(_) => StatusCode::TOO_MANY_REQUESTS,
             _ => StatusCode::SERVICE_UNAVAILABLE,
         };
+        // The text can name hosts and actors.
+        tracing::warn!("a request failed: {error}");
         Self {
             status,
             kind: error.kind().to_owned().into(),
-            message: error.to_string(),
+            message: "the request failed".to_owned(),
             may_have_run: error.may_have_run(),
             field: None,
         }

@@ -109,6 +109,27 @@ struct Town {
     town: String,
 }
 
+#[data]
+#[derive(Default)]
+struct Address {
+    city: String,
+    street: String,
+}
+
+/// It fails for an amount that is not a multiple of 3.
+impl From<first::Account> for thirds::Account {
+    fn from(old: first::Account) -> Self {
+        assert!(old.cents.is_multiple_of(3), "`cents` cannot be divided");
+        Self { thirds: old.cents / 3 }
+    }
+}
+
+impl From<first::Account> for omitting::Account {
+    fn from(old: first::Account) -> Self {
+        Self { euros: old.cents / 100, cents: old.cents, visits: 0 }
+    }
+}
+
 impl From<first::Account> for euros::Account {
     fn from(old: first::Account) -> Self {
         Self { euros: old.cents / 100 }
@@ -129,6 +150,10 @@ version!(visits, ["probe.account"], Pay => cents, { cents: u32, visits: u32 });
 version!(counted, ["probe.account"], Pay => cents, { cents: u32, notes: u32 });
 version!(city, ["probe.account"], Pay => cents, { cents: u32, home: City });
 version!(town, ["probe.account"], Pay => cents, { cents: u32, home: Town });
+version!(address, ["probe.account"], Pay => cents, { cents: u32, home: Address });
+version!(purging, ["probe.account", purge = "home.street"], Pay => cents, { cents: u32, home: City });
+version!(thirds, ["probe.account", upgrade_from = first::Account], Pay => cents, { thirds: u32 });
+version!(omitting, ["probe.account", upgrade_from = first::Account], Pay => cents, { euros: u32, pub(super) cents: u32, pub(super) visits: u32 });
 version!(listed, ["probe.account"], Pay => cents, { cents: u32, card: Listed });
 version!(distinct, ["probe.account"], Pay => cents, { cents: u32, card: Distinct });
 version!(restricted, ["probe.account"], Pay => cents, { cents: u32, card: Positive });
@@ -164,7 +189,7 @@ pub fn worker(version: &str) -> odeon::Worker {
             }
         };
     }
-    choose!(first wide renamed declared twice amount euros kind more_kinds notes visits counted city town listed distinct restricted wallet)
+    choose!(first wide renamed declared twice amount euros kind more_kinds notes visits counted city town address purging thirds omitting listed distinct restricted wallet)
 }
 
 /// Runs a version. With an amount, it pays that into the account `ann`, prints the balance and exits.

@@ -112,9 +112,9 @@ fn durable(options: &DurableOptions, actor: &Type) -> Option<TokenStream> {
     let state = field.as_ref().map_or_else(|| quote!(*actor), |field| quote!(actor.#field));
     let upgrades = upgrades.iter().flat_map(|chain| (0..chain.len()).map(|first| (&chain[first], &chain[first + 1..])));
     let upgrades = upgrades.map(|(first, later)| {
-        quote!(.upgrade_from(|actor, old: #first| {
+        quote!(.convert_from(|actor| &mut #state, |old: #first| {
             #(let old: #later = ::core::convert::From::from(old);)*
-            #state = ::core::convert::From::from(old);
+            ::core::convert::From::from(old)
         }))
     });
     Some(quote! {

@@ -13,7 +13,7 @@ pub(crate) enum BuildError {
     Io(#[from] io::Error),
     #[error("the file is larger than {BUILD_BYTES_MAX} bytes. Run `strip` on it")]
     TooLarge,
-    #[error("no reachable host has build {0}. Deploy its file again")]
+    #[error("no reachable host has an intact copy of build {0}. Deploy its file again")]
     NotFound(BuildId),
     #[error(
         "the file is a script, and the programs that it starts would not be copied to other hosts. Deploy the worker's \

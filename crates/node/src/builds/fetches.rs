@@ -35,6 +35,8 @@ pub(crate) struct Fetches {
     convention: ConventionHandle,
     interpreters: Arc<Interpreters>,
     builds: Arc<Mutex<BTreeMap<BuildId, Fetch>>>,
+    /// Why the last fetch of a build has failed. It stays while the fetch is retried.
+    failures: Arc<Mutex<BTreeMap<BuildId, String>>>,
     /// Called when a fetch has finished.
     notify: Arc<dyn Fn() + Send + Sync>,
 }
@@ -46,7 +48,14 @@ impl Fetches {
         interpreters: Arc<Interpreters>,
         notify: impl Fn() + Send + Sync + 'static,
     ) -> Self {
-        Self { store, convention, interpreters, builds: Arc::default(), notify: Arc::new(notify) }
+        Self {
+            store,
+            convention,
+            interpreters,
+            builds: Arc::default(),
+            failures: Arc::default(),
+            notify: Arc::new(notify),
+        }
     }
 
     /// Returns the state of a build, and begins to fetch it if it is unknown.
@@ -64,6 +73,11 @@ impl Fetches {
         }
     }
 
+    /// Returns why this host could not get a build.
+    pub(crate) fn failure(&self, build: BuildId) -> Option<String> {
+        self.failures.lock().get(&build).cloned()
+    }
+
     /// Returns the interpreter of a build that is ready, if it is a bundle.
     pub(crate) fn interpreter(&self, build: BuildId) -> Option<PathBuf> {
         match self.builds.lock().get(&build)? {
@@ -75,12 +89,17 @@ impl Fetches {
     /// Forgets the other builds, so that their files are checked again before they are run.
     pub(crate) fn keep_only(&self, needed: &[BuildId]) {
         self.builds.lock().retain(|build, fetch| needed.contains(build) || matches!(fetch, Fetch::Running(_)));
+        self.failures.lock().retain(|build, _| needed.contains(build));
     }
 
     async fn fetch(self, build: BuildId, bytes: Arc<AtomicU64>) {
         let fetched = self.store.fetch(&self.convention, build, &bytes).await;
         let should_retry = fetched.is_err();
         let checked = fetched.and_then(|platform| platform.check(&self.interpreters));
+        match &checked {
+            Ok(_) => self.failures.lock().remove(&build),
+            Err(why) => self.failures.lock().insert(build, why.to_string()),
+        };
         self.builds.lock().insert(build, checked.map_or_else(Fetch::Unusable, Fetch::Ready));
         (self.notify)();
         if should_retry {

@@ -91,7 +91,7 @@ impl BuildStore {
     pub(crate) async fn append(&self, upload: Option<u32>, bytes: StateBytes) -> Result<u32, BuildError> {
         let number = upload.unwrap_or_else(|| random() as u32);
         self.on_disk(move |store| {
-            fs::create_dir_all(&store.folder)?;
+            odeon_transport::os::create_private_folder(&store.folder)?;
             let mut file =
                 File::options().append(true).create_new(upload.is_none()).mode(0o700).open(store.part(number))?;
             let written = match file.metadata()?.len() + bytes.0.len() as u64 > BUILD_BYTES_MAX {

@@ -19,21 +19,14 @@ use odeon_protocol::{
     operator::OperatorCommand,
     peer::HostOrder,
 };
-use odeon_store::KnownName;
+use odeon_store::{KnownName, RowQuery};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use std::path::PathBuf;
+use tokio_util::sync::CancellationToken;
 
 /// Events keep this much of a user's name.
 const USER_BYTES_MAX: usize = 64;
-
-/// How an operator ends an actor.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Ending {
-    Stop,
-    Kill,
-    Forget,
-}
 
 /// The part of a request that names its author.
 #[derive(Deserialize)]
@@ -65,7 +58,8 @@ impl Controller {
                 Ok(()) => {
                     let host = self.remote_clients.origin(process).unwrap_or_else(|| self.parts.config.name.clone());
                     let worker = self.processes.workers.get(&process).map(|worker| worker.name.clone());
-                    self.admin(command, &|| author(json, worker.as_deref(), &host), reply);
+                    let client_gone = self.closings.entry(process).or_default().clone();
+                    self.admin(command, &|| author(json, worker.as_deref(), &host), client_gone, reply);
                 }
                 Err(why) => reply(Err(Refusal::new(Reason::Unsupported, why))),
             },
@@ -76,8 +70,18 @@ impl Controller {
     }
 
     /// Executes an operator's command. If it changes something, an event records that and its `author`.
-    pub(crate) fn admin(&mut self, command: OperatorCommand, author: &dyn Fn() -> String, reply: AdminReply) {
-        let Some(event) = event_of(&command, &self.parts.config.name) else { return self.execute(command, reply) };
+    ///
+    /// Snapshots that the command takes end with `client_gone`.
+    pub(crate) fn admin(
+        &mut self,
+        command: OperatorCommand,
+        author: &dyn Fn() -> String,
+        client_gone: CancellationToken,
+        reply: AdminReply,
+    ) {
+        let Some(event) = event_of(&command, &self.parts.config.name) else {
+            return self.execute(command, client_gone, reply);
+        };
         let (log, event) = (self.parts.event_log.clone(), Event { by: Some(author()), ..event });
         // These commands send many requests.
         let is_repeated = matches!(command, OperatorCommand::Rebalance { .. } | OperatorCommand::ImportState(_));
@@ -98,16 +102,16 @@ impl Controller {
             reply(result);
         };
         let Some(stop) = PlannedStop::of(&command, &self.parts.config.name) else {
-            return self.execute(command, Box::new(record));
+            return self.execute(command, client_gone, Box::new(record));
         };
         self.begin(stop.check(self.parts.convention.clone()), |controller, checked| match checked {
-            Ok(_) => controller.execute(command, Box::new(record)),
+            Ok(_) => controller.execute(command, client_gone, Box::new(record)),
             Err(why) => record(Err(why)),
         });
     }
 
     #[expect(clippy::too_many_lines, reason = "one arm for each command")]
-    fn execute(&mut self, command: OperatorCommand, reply: AdminReply) {
+    fn execute(&mut self, command: OperatorCommand, client_gone: CancellationToken, reply: AdminReply) {
         let (convention, states) = (self.parts.convention.clone(), self.parts.states.clone());
         let service = self.operator.clone();
         let deployer =
@@ -132,7 +136,7 @@ impl Controller {
             OperatorCommand::Logs(query) => self.answer(reply, self.reporter.observer().logs(query)),
             OperatorCommand::Events(query) => self.answer(reply, self.reporter.observer().events(query)),
             OperatorCommand::DeadLetters => reply(Ok(json!(self.dead_letters.recent()))),
-            OperatorCommand::Kill { target } => self.stop_actor(&target, Ending::Kill, reply),
+            OperatorCommand::Kill { target } => self.stop_actor(&target, true, reply),
             OperatorCommand::Delete { name, force } => self.answer(reply, workflows().delete(name, force)),
             OperatorCommand::Keys { type_name, after } => self.answer(reply, workflows().keys(type_name, after)),
             OperatorCommand::Reminders { type_name, after } => {
@@ -162,9 +166,8 @@ impl Controller {
             OperatorCommand::RestartWorker { id, .. } => {
                 reply(self.tell_worker(&id, UnitOrder::Restart).map(|done| json!(done)))
             }
-            OperatorCommand::Stop { target, forget, .. } => {
-                self.stop_actor(&target, if forget { Ending::Forget } else { Ending::Stop }, reply)
-            }
+            OperatorCommand::Stop { target, forget: true, .. } => self.answer(reply, workflows().forget(target)),
+            OperatorCommand::Stop { target, .. } => self.stop_actor(&target, false, reply),
             OperatorCommand::CreateToken { role, ttl_ms, uses } => {
                 let request = TokenRequest::new(role.as_deref(), ttl_ms, uses);
                 self.answer(reply, async move { service.create_token(request?).await });
@@ -206,12 +209,12 @@ impl Controller {
                 reply(Ok(json!(convention.directory(|directory| directory.stored_name(&name)))))
             }
             OperatorCommand::Leave { force, discard_unsaved } => self.leave(Removal { force, discard_unsaved }, reply),
-            OperatorCommand::Backup { file, force, without_states } => {
+            OperatorCommand::Backup { file, force, without_states, without_quorum } => {
                 let target = BackupTarget::File { path: file, force };
-                self.answer(reply, service.backup(BackupRequest { target, without_states, must_be_current: false }));
+                self.answer(reply, service.backup(BackupRequest { target, without_states, without_quorum }));
             }
-            OperatorCommand::StreamBackup { without_states } => {
-                reply(service.stream_backup(without_states).map(|id| json!(id)))
+            OperatorCommand::StreamBackup { without_states, without_quorum } => {
+                reply(service.stream_backup(without_states, without_quorum, client_gone).map(|id| json!(id)))
             }
             OperatorCommand::ReadBackup { stream } => self.answer(reply, service.backup_streams.read(stream)),
             OperatorCommand::Progress => reply(Ok(json!(service.operations.list()))),
@@ -220,16 +223,26 @@ impl Controller {
             }
             OperatorCommand::Pages { request, cut } => self.answer(reply, service.pages(request, cut)),
             OperatorCommand::Rows { name, table, after, limit } => {
-                self.answer(reply, async move { states.rows(&name, table.as_deref(), after.as_deref(), limit).await })
+                let observer = self.reporter.observer();
+                self.answer(reply, async move {
+                    let hidden = observer.hidden_fields_of(&name).await?;
+                    states.rows(&name, RowQuery { table, after, limit }, &hidden).await
+                })
             }
-            OperatorCommand::OpenCut => self.answer(reply, async move { states.cuts.open(states.cut().await?) }),
+            OperatorCommand::OpenCut => {
+                self.answer(reply, async move { states.cuts.open(states.cut().await?, client_gone) })
+            }
             OperatorCommand::CloseCut { cut } => reply(Ok(json!(states.cuts.close(cut)))),
+            OperatorCommand::CheckImport(imported) => self.check_import(imported, reply),
             OperatorCommand::BeginImport(imported) => {
                 let import = self.prepare_import(imported);
                 self.answer(reply, async move { states.begin_import(import?).await });
             }
             OperatorCommand::AdoptStore { host } => self.answer(reply, service.adopt_store(host)),
-            OperatorCommand::ShowState { name } => self.answer(reply, async move { states.show(&name).await }),
+            OperatorCommand::ShowState { name } => {
+                let observer = self.reporter.observer();
+                self.answer(reply, async move { states.show(&name, observer.hidden_fields_of(&name).await?).await })
+            }
             OperatorCommand::ImportState(imported) => self.import_state(imported, reply),
             OperatorCommand::EndImport => self.answer(reply, async move { states.end_import().await }),
             #[cfg(feature = "next-level")]
@@ -289,8 +302,7 @@ impl Controller {
         if self.order_siblings(unit, order) { Ok(WorkerReply { id: id.to_owned() }) } else { Err(unknown()) }
     }
 
-    fn stop_actor(&mut self, target: &str, ending: Ending, reply: AdminReply) {
-        let (forget, kill) = (ending == Ending::Forget, ending == Ending::Kill);
+    fn stop_actor(&mut self, target: &str, kill: bool, reply: AdminReply) {
         let target: Address = match target.parse() {
             Ok(target) => target,
             Err(error) => {
@@ -302,19 +314,9 @@ impl Controller {
             self.end(&target, kill);
             return reply(Ok(json!(StopReply { stopping: target.to_string(), unplaced: false })));
         };
-        let (name, asked) = (name.clone(), name.clone());
+        let name = name.clone();
         let states = self.parts.states.clone();
-        let read = async move {
-            match forget {
-                true => Ok(states.record_without_idle_holder(&name).await?.map(Box::new).map(KnownName::Recorded)),
-                false => states.look_up(&name).await,
-            }
-        };
-        let states = self.parts.states.clone();
-        self.begin(read, move |controller, record| match record {
-            Ok(Some(KnownName::Recorded(record))) if forget => controller.answer(reply, async move {
-                Ok(ForgetReply { free: record.holder.is_none() && states.forget(&record).await?, unknown: None })
-            }),
+        self.begin(async move { states.look_up(&name).await }, move |controller, record| match record {
             Ok(Some(known)) => {
                 let unplaced = matches!(&known, KnownName::Recorded(record) if record.state.is_unplaced());
                 // Stopping a dormant actor has no effect.
@@ -326,9 +328,6 @@ impl Controller {
                     controller.end(direct.as_ref().unwrap_or(&target), kill);
                 }
                 reply(Ok(json!(StopReply { stopping: target.to_string(), unplaced })));
-            }
-            Ok(None) if forget => {
-                controller.answer(reply, async move { states.delete_unrecorded(&asked).await });
             }
             Ok(None) => {
                 reply(Err(Refusal::new(Reason::NoSuchActor, format!("{target}: no actor holds this global name"))))

@@ -9,8 +9,9 @@ use odeon_cluster::{
 use odeon_convention::CallError;
 use odeon_protocol::{
     Address, Direct, NodeId, Reason, Serial, WorkerId,
+    activity::JsonArgs,
     address::check_name,
-    control::{FromAgent, Placed, Policy, Refusal, Spec, Start},
+    control::{FromAgent, Placed, Policy, Refusal, Spec, Start, WireCodec},
     limits::ARGS_BYTES_MAX,
     peer::{Intent, PeerReply, PeerRequest},
     shape::strip_shape,
@@ -40,7 +41,26 @@ pub(super) struct Dedicated(std::collections::BTreeMap<u32, WithWorker>);
 
 impl Controller {
     /// Places and starts an actor, or finds the one that holds the name.
-    pub(super) fn create(&mut self, spec: Spec, reply: CreationReply) {
+    pub(super) fn create(&mut self, mut spec: Spec, reply: CreationReply) {
+        if spec.codec != WireCodec::Json || spec.args == b"null" || check(&spec).is_err() {
+            return self.create_as_given(spec, reply);
+        }
+        // JSON would be read again at each start, with the defaults and the aliases of another build, and no review could check it.
+        let args = JsonArgs { type_name: spec.type_name.to_string(), json: String::from_utf8_lossy(&spec.args).into() };
+        self.begin(self.reporter.observer().convert_args(args), move |controller, converted| {
+            match converted {
+                Some(Err(why)) => return reply(Err(Refusal::new(Reason::StartFailed, why))),
+                Some(Ok(args)) if spec.global_name.is_some() => {
+                    spec.args = args;
+                    spec.codec = WireCodec::Postcard;
+                }
+                Some(Ok(_)) | None => {}
+            }
+            controller.create_as_given(spec, reply);
+        });
+    }
+
+    fn create_as_given(&mut self, spec: Spec, reply: CreationReply) {
         if let Err(why) = check(&spec) {
             return reply(Err(why));
         }
@@ -101,7 +121,11 @@ impl Controller {
 
     /// Places an anonymous actor or a troupe member on this host.
     pub(super) fn place_here(&mut self, spec: Spec, reply: CreationReply) {
-        self.place_here_then(spec, |_, placed| reply(placed));
+        let is_from_command = spec.codec == WireCodec::Json && spec.parent.is_none();
+        self.place_here_then(spec, move |controller, placed| match placed {
+            Ok(placement) if is_from_command => controller.await_start(placement, reply),
+            placed => reply(placed),
+        });
     }
 
     /// Does the same as [`Self::place_here`], and calls `then` before any other event is handled.

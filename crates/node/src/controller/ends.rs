@@ -29,6 +29,7 @@ impl Controller {
             let epoch = record.epoch;
             self.on_name(NameEvent::Started { name, serial, epoch });
         } else {
+            self.awaited_starts.started(serial);
             self.member_started(serial);
         }
     }
@@ -111,6 +112,7 @@ impl Controller {
                     self.on_troupe(TroupeEvent::MemberEnded { troupe, member: place });
                 }
                 self.release_dedicated(record.worker);
+                self.awaited_starts.ended(serial, &cause);
                 self.child_exited(record.parent, record.address(place), cause);
             }
         }

@@ -13,6 +13,7 @@ use odeon_sys::queue::{Queue, Sender};
 use serde_json::Value;
 use std::sync::Arc;
 use tokio::sync::oneshot;
+use tokio_util::sync::CancellationToken;
 
 /// Receives the result of a request. It is closed without a result if the controller stops first.
 pub(crate) type Pending<T> = oneshot::Receiver<Result<T, Refusal>>;
@@ -37,7 +38,12 @@ impl ControllerHandle {
         let (reply, result) = oneshot::channel();
         // The caller may have stopped waiting.
         self.run(move |controller| {
-            controller.admin(command, &|| author.clone(), Box::new(|done| drop(reply.send(done))))
+            controller.admin(
+                command,
+                &|| author.clone(),
+                CancellationToken::new(),
+                Box::new(|done| drop(reply.send(done))),
+            )
         });
         result
     }

@@ -12,6 +12,7 @@
 //! - **CT-3.** A name is claimed before its actor is started. If the claim does not lead to an actor, the name is released.
 
 pub(crate) mod admin;
+mod awaited_starts;
 mod background;
 mod capabilities;
 mod children;
@@ -87,10 +88,11 @@ use odeon_sys::queue::Queue;
 pub(crate) use peers::AgentPeerService;
 use record::ActorRecord;
 use records::Records;
-use std::{sync::Arc, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::{sync::watch as channel, time};
 use tokio_util::sync::CancellationToken;
 use tracing::warn;
+pub(crate) use watch::is_alone;
 
 /// The interval of periodic work, such as resizing troupes and publishing this host's load.
 const TICK: Duration = Duration::from_millis(500);
@@ -150,8 +152,11 @@ pub(crate) struct Controller {
     move_traffic: moves::MoveTraffic,
     rebalancing: rebalance::Rebalancing,
     topics: HostTopics,
+    /// Cancelled when the link of a process closes that has sent an operator's request.
+    closings: BTreeMap<WorkerId, CancellationToken>,
     troupes: troupes::Troupes,
     dedicated: create::Dedicated,
+    awaited_starts: awaited_starts::AwaitedStarts,
     placer: placer::Placer<choosing::WithHost>,
     children: children::Children,
     losses: losses::Losses,
@@ -195,6 +200,7 @@ impl Controller {
             inspector: inspector::Inspector::new(&parts),
             reporter: reports::Reporter::new(&parts),
             placer: placer::Placer::new(parts.config.name.clone()),
+            closings: BTreeMap::new(),
             topics: HostTopics::new(&parts.convention, &parts.router),
             operator: OperatorService {
                 convention: parts.convention.clone(),
@@ -222,6 +228,7 @@ impl Controller {
             fetches,
             troupes,
             dedicated: create::Dedicated::default(),
+            awaited_starts: awaited_starts::AwaitedStarts::default(),
             children: children::Children::default(),
             losses: losses::Losses::default(),
             listings: processes::ActorListings::default(),
@@ -402,9 +409,9 @@ impl Controller {
             ToAgent::Deleted { serial } => self.records.mark_deleted(process, serial),
             ToAgent::Unsaved(unsaved) => self.processes.unsaved_reported(process, unsaved),
             ToAgent::Described { request: deployments::GATE_REQUEST, samples } => self.on_described(process, samples),
-            ToAgent::Described { request, .. } | ToAgent::Compared { request, .. } => {
-                self.deployments.questions.answered(process, request, message)
-            }
+            ToAgent::Described { request, .. }
+            | ToAgent::Compared { request, .. }
+            | ToAgent::TriedStates { request, .. } => self.deployments.questions.answered(process, request, message),
             ToAgent::Activity(json) => self.on_activity(process, &json),
             ToAgent::QueryAnswer { request, .. } => self.inspector.questions.answered(process, request, message),
             ToAgent::Subscribe { request, topic } => self.topics.subscribe(process, request, topic),

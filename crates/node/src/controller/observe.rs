@@ -4,6 +4,7 @@ use super::{Controller, admin::AdminReply, lists::actor_rows, reports::OwnHost};
 use crate::host_query::HostQuery;
 use odeon_protocol::{
     Direct, Reason, WorkerId,
+    activity::{ConvertedArgs, WorkerQuery},
     api::{ActorDetail, ListKind, ListQuery, TroupeRow, TypeRow},
     control::Refusal,
     limits::{ACTORS_LISTED_MAX, PAGE_ENTRIES_MAX},
@@ -79,6 +80,14 @@ impl Controller {
             }
             HostQuery::DescribeTypes(name) => {
                 self.answer(reply, self.inspector.describe_types(&self.processes, &self.shapes, name))
+            }
+            HostQuery::ConvertArgs(args) => {
+                let chosen = self.processes.pick_worker(&args.type_name, None, &self.records);
+                let local = self.inspector.local_workers(&self.processes, &|process| Some(process) == chosen);
+                self.answer(reply, async move {
+                    let answer = local.ask::<ConvertedArgs>(WorkerQuery::ConvertArgs(args)).await.pop();
+                    Ok(answer.and_then(|(_, converted)| converted))
+                });
             }
             HostQuery::Inspect { actor, place } => self.inspect_own(&actor, place, reply),
         }

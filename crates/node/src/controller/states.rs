@@ -9,18 +9,22 @@ use odeon_cluster::{
 };
 use odeon_protocol::{
     Direct, Reason, WorkerId,
-    api::ImportReply,
     control::{FromAgent, Refusal, Spec, decode},
+    deployment::StateTrial,
+    limits::{LARGE_FRAME_BYTES, LINK_QUEUE_BYTES},
     operator::ImportedState,
-    state::unhex,
+    state::{StateBytes, unhex},
     table::{PageAction, PageRequest},
+    workflow::is_placeholder,
 };
 use odeon_router::WorkerSave;
 use odeon_store::Import;
 use odeon_sys::task::boxed;
 use std::{sync::Arc, time::Duration};
 
-const REVIEW_POLL: Duration = Duration::from_millis(20);
+const LOAD_POLL: Duration = Duration::from_millis(20);
+/// A process that has this many unread bytes gets no large state.
+const UNREAD_BYTES_MAX: usize = 2 * LINK_QUEUE_BYTES;
 
 type CheckedLoad = Box<dyn FnOnce(Result<(), Refusal>) + Send>;
 
@@ -50,25 +54,45 @@ impl Controller {
             return loaded(Err(why));
         }
         let metrics = self.parts.metrics.clone();
-        let awaits_review = self.processes.gate.is_undecided(process).then(|| (self.events.clone(), name.clone()));
+        let router = self.parts.router.clone();
+        let events = self.events.clone();
+        let awaits_review = self.processes.gate.is_undecided(process);
+        let load = StateRequest::Load { name: name.clone(), epoch };
         let reply = move |outcome| {
             let state = match outcome {
                 Ok(StateOutcome::Loaded(state)) => state,
                 Ok(StateOutcome::Saved | StateOutcome::Read(_)) => None,
                 Err(why) => return loaded(Err(why)),
             };
+            let is_large = state.as_ref().is_some_and(|state| state.0.len() > LARGE_FRAME_BYTES);
+            if is_large && (awaits_review || router.unread_bytes(process) > UNREAD_BYTES_MAX) {
+                return enqueue(&events, move |controller| controller.load_again(process, request, (name, epoch)));
+            }
             metrics.store.states_loaded.add(u64::from(state.is_some()));
-            let Some((events, name)) = awaits_review else { return loaded(Ok(state)) };
+            if !awaits_review {
+                return loaded(Ok(state));
+            }
             let then = Box::new(move |checked: Result<(), Refusal>| loaded(checked.map(|()| state)));
             enqueue(&events, move |controller| controller.after_review(process, (name, epoch), then));
         };
-        self.parts.states.ask(StateRequest::Load { name, epoch }, Box::new(reply));
+        self.parts.states.ask(load, Box::new(reply));
+    }
+
+    /// Repeats the load of a large state once its process can take it. Keeping such states until then could fill the agent's memory.
+    fn load_again(&self, process: WorkerId, request: u64, (name, epoch): (Arc<str>, u64)) {
+        let is_holder = self.processes.check_load(&self.records, process, &name, epoch).is_ok();
+        let is_behind = self.parts.router.unread_bytes(process) > UNREAD_BYTES_MAX;
+        if is_holder && (is_behind || self.processes.gate.is_undecided(process)) {
+            self.later(LOAD_POLL, move |controller| controller.load_again(process, request, (name, epoch)));
+        } else {
+            self.on_load_state(process, request, (name, epoch));
+        }
     }
 
     fn after_review(&self, process: WorkerId, (name, epoch): (Arc<str>, u64), then: CheckedLoad) {
         match self.processes.check_load(&self.records, process, &name, epoch) {
             Ok(()) if self.processes.gate.is_undecided(process) => {
-                self.later(REVIEW_POLL, move |controller| controller.after_review(process, (name, epoch), then));
+                self.later(LOAD_POLL, move |controller| controller.after_review(process, (name, epoch), then));
             }
             checked => then(checked),
         }
@@ -95,18 +119,48 @@ impl Controller {
     }
 
     pub(super) fn prepare_import(&self, imported: ImportedState) -> Result<Import, Refusal> {
-        let ImportedState { name, type_name, state, declaration, replace, epoch } = imported;
+        let ImportedState { name, type_name, state, declaration, replace, epoch, .. } = imported;
         let invalid = || Refusal::new(Reason::Protocol, format!("{name}: the state is not a hexadecimal string"));
-        let state = unhex(&state).ok_or_else(invalid)?.into();
+        let state: StateBytes = unhex(&state).ok_or_else(invalid)?.into();
         let declaration = declaration_of(&name, &type_name, declaration.as_deref(), &self.processes.types);
+        let declaration = declaration.filter(|_| !is_placeholder(&state.0));
         Ok(Import { name: name.into(), type_name: type_name.into(), state, declaration, replace, epoch })
     }
 
-    pub(super) fn import_state(&self, imported: ImportedState, reply: AdminReply) {
-        let (import, states) = (self.prepare_import(imported), self.parts.states.clone());
-        let warning = import.as_ref().ok().and_then(|Import { name, type_name, state, .. }| {
-            self.parts.schemas.records().warning_for(type_name, &state.0).map(|why| format!("{name}: {why}"))
+    /// Checks a state without storing it, and replies with the shapes against which the command checks its rows.
+    pub(super) fn check_import(&self, imported: ImportedState, reply: AdminReply) {
+        let trials = self.trials_by(self.processes.pick_worker(&imported.type_name, None, &self.records));
+        let allow_data_loss = imported.allow_data_loss;
+        let import = self.prepare_import(imported);
+        let states = self.parts.states.clone();
+        let schemas = self.parts.schemas.clone();
+        let observer = self.reporter.observer();
+        self.answer(reply, async move {
+            let import = import?;
+            states.check_import(&import).await?;
+            if allow_data_loss || is_placeholder(&import.state.0) {
+                return Ok(Vec::new());
+            }
+            let Import { name, type_name, state, .. } = import;
+            if !schemas.records().has(&type_name) {
+                schemas.add(observer.schemas(vec![type_name.to_string()]).await);
+            }
+            let mut loss = schemas.records().loss_in(&type_name, &state.0);
+            let detailed_rows = schemas.records().detailed_rows(&type_name, &state.0);
+            if trials.worker.is_some()
+                && let Some(StateTrial::Failed(why)) = trials.run(&type_name, vec![state]).await?.pop()
+            {
+                loss = Some(why);
+            }
+            loss.map_or(Ok(detailed_rows), |why| {
+                Err(Refusal::new(Reason::Decode, format!("{name}: {why}. To import it anyway, pass --allow-data-loss")))
+            })
         });
-        self.answer(reply, async move { Ok(ImportReply { warning, ..states.import(import?).await? }) });
+    }
+
+    pub(super) fn import_state(&self, imported: ImportedState, reply: AdminReply) {
+        let import = self.prepare_import(imported);
+        let states = self.parts.states.clone();
+        self.answer(reply, async move { states.import(import?).await });
     }
 }

@@ -12,3 +12,4 @@ pub(crate) mod operator;
 pub(crate) mod report;
 pub(crate) mod review;
 pub(crate) mod schemas;
+pub(crate) mod trials;

@@ -1,6 +1,6 @@
 //! Checks a staged version: its types belong to nobody else, and its plan is acceptable under the operator's terms.
 
-use super::report::HostPlan;
+use super::{report::HostPlan, schemas::SchemaFile, trials::StateTrials};
 use crate::{
     questions::WorkerQuestions,
     stops::{self, WorkerCheck},
@@ -92,6 +92,7 @@ pub(crate) struct Review {
     pub(crate) router: RouterHandle,
     pub(crate) states: StateKeeper,
     pub(crate) questions: WorkerQuestions,
+    pub(crate) schemas: SchemaFile,
     pub(crate) state: Arc<Mutex<ReviewState>>,
     pub(crate) name: String,
     pub(crate) duty: RolloutDuty,
@@ -122,9 +123,9 @@ impl Review {
         }
         let has_version = self.outdated.is_none()
             && directory.deployments().get(&self.name).is_some_and(|record| record.current.is_some());
-        let is_next_version = !self.duty.terms.is_rollback && (has_version || !self.old.is_empty());
+        let is_next_version = has_version || !self.old.is_empty();
         let rule = if is_next_version { RenameRule::AnyTypes } else { RenameRule::CompatibleTypes };
-        let mut plan = old.as_ref().map(|old| Plan::compare_under(rule, old, &new)).unwrap_or_default();
+        let mut plan = old.as_ref().map(|old| Plan::compare(old, &new)).unwrap_or_default();
         self.notes.iter().for_each(|note| plan.add(Severity::Note, self.convention.name(), note));
         if self.duty.is_first {
             self.check_removed_types(&directory, &mut plan).await?;
@@ -150,8 +151,16 @@ impl Review {
             let knows_states =
                 stopped.is_empty() || stopped.iter().any(|(_, hosts)| hosts.contains(&self.convention.me()));
             let scan = StateScan::new(old.as_ref().filter(|_| knows_states), &new, !stopped.is_empty());
-            let scanned =
-                self.scan(&directory, scan.under(rule).with_stored_messages().with_downgrade(unix_millis())).await;
+            let returning = match self.duty.terms.is_rollback {
+                true => new.names().into_iter().collect(),
+                false => self.schemas.records().returning(&new),
+            };
+            let scanned = self
+                .scan(
+                    &directory,
+                    scan.under(rule).returning(returning).with_stored_messages().with_downgrade(unix_millis()),
+                )
+                .await;
             self.state.lock().progress = None;
             scanned?.finish(&mut plan);
         }
@@ -239,12 +248,18 @@ impl Review {
         }
         let replicas = self.states.status().await.map(|store| store.replicas).unwrap_or_default();
         let total = replicas.iter().map(|replica| replica.states).max();
+        let trials =
+            StateTrials { router: self.router.clone(), questions: self.questions.clone(), worker: self.new.worker };
         let (mut after, mut count, mut reported) = (None, 0, Instant::now() - PROGRESS_INTERVAL);
         loop {
             let (states, next) = self.states.page(after, true).await.map_err(ReviewError::StatesUnreadable)?;
             check_page(&self.states, &states, |save, state| scan.check_state(&save.name, &save.type_name, state))
                 .await
                 .map_err(ReviewError::StatesUnreadable)?;
+            let tried = trials.of_page(&states, |type_name, state| scan.needs_trial(type_name, state)).await;
+            for (save, state, trial) in tried.map_err(ReviewError::StatesUnreadable)? {
+                scan.add_trial(&save.name, &save.type_name, state, trial);
+            }
             for ListedState { save, .. } in &states {
                 if let Some((pages, state)) = self.states.pages_of(save) {
                     self.state.lock().progress =

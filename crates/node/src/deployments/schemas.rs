@@ -1,7 +1,7 @@
 //! Keeps this host's records of schemas, and reviews a worker that starts without a rollout. The rules are in
 //! [`odeon_cluster::rollout::start`].
 
-use super::review::check_page;
+use super::{review::check_page, trials::StateTrials};
 use crate::observe::Observer;
 use odeon_cluster::{
     Directory, Liveness,
@@ -11,12 +11,11 @@ use odeon_cluster::{
     },
 };
 use odeon_convention::identity;
-use odeon_protocol::{control::Refusal, erase::CollectTree, state::StateSave};
+use odeon_protocol::{checked_json, control::Refusal, erase::CollectTree, state::StateSave};
 use odeon_sys::clock::unix_now;
 use parking_lot::{Mutex, MutexGuard};
-use serde_json::json;
 use std::{fs, io, path::PathBuf, sync::Arc, time::Duration};
-use tokio::time::timeout;
+use tokio::{task::coop::consume_budget, time::timeout};
 use tracing::warn;
 
 /// When all hosts start together, a review waits this long for their replicas.
@@ -35,7 +34,7 @@ impl SchemaFile {
     pub(crate) fn open(data: Option<&PathBuf>) -> Self {
         let path = data.map(|data| data.join(SchemaRecords::FILE));
         let read = |path: &PathBuf| {
-            let read: io::Result<_> = fs::read(path).and_then(|bytes| Ok(serde_json::from_slice(&bytes)?));
+            let read: io::Result<_> = fs::read(path).and_then(|bytes| Ok(checked_json::from_slice(&bytes)?.value));
             read.inspect_err(|error| warn!(file = %path.display(), %error, "ignoring the recorded schemas")).ok()
         };
         let records = path.as_ref().filter(|path| path.exists()).and_then(read).unwrap_or_default();
@@ -52,8 +51,8 @@ impl SchemaFile {
         let (Some(path), records) = (self.path.clone().filter(|_| has_changed), self.records.clone()) else { return };
         tokio::task::spawn_blocking(move || {
             let path = path.lock();
-            let text = json!(*records.lock()).to_string();
-            if let Err(error) = identity::replace(&path, text.as_bytes()) {
+            let text = checked_json::to_vec(&*records.lock()).map_err(io::Error::from);
+            if let Err(error) = text.and_then(|text| identity::replace(&path, &text)) {
                 warn!(file = %path.display(), %error, "the schemas cannot be recorded, so the next start reviews them again");
             }
         });
@@ -65,6 +64,7 @@ pub(crate) struct WorkerReview {
     pub(crate) cluster: Observer,
     pub(crate) file: SchemaFile,
     pub(crate) build: Arc<WorkerSchema>,
+    pub(crate) trials: StateTrials,
     pub(crate) allow_data_loss: bool,
 }
 
@@ -78,20 +78,27 @@ impl WorkerReview {
         let running = hosts.flat_map(|host| host.types).map(|name| name.to_string()).collect_tree();
         self.file.add(self.cluster.schemas(self.build.names()).await);
         let changed = ChangedTypes::new(&self.file.records(), &self.build);
-        let review = match self.scan(&changed).await {
+        let mut review = match self.scan(&changed).await {
             Ok(review) => review,
             Err(_) => {
                 _ = timeout(REPLICA_WAIT, states.ready()).await;
                 self.scan(&changed).await?
             }
         };
+        if changed.needs_args() {
+            for record in convention.directory(Directory::without_secrets).names() {
+                let declaration = &record.declaration;
+                review.check_args(&record.name, &declaration.type_name, declaration.codec, &declaration.args);
+                consume_budget().await;
+            }
+        }
         let (generation, allow_data_loss) = (convention.directory(Directory::version), self.allow_data_loss);
         Ok(review.finish(&StartTerms { allow_data_loss, running, generation, time: unix_now() }))
     }
 
     async fn scan<'a>(&self, changed: &'a ChangedTypes) -> Result<StartReview<'a>, Refusal> {
         let (mut review, mut after, states) = (changed.review(), None, &self.cluster.states);
-        let mut has_more = !changed.is_empty() && !states.is_unused();
+        let mut has_more = changed.needs_states() && !states.is_unused();
         while has_more {
             let (page, next) = states.page(after, true).await?;
             // A load stores the old bytes again, as save 0 of its epoch.
@@ -100,6 +107,10 @@ impl WorkerReview {
                 review.check_state(&save.name, &save.type_name, epoch(save), state)
             })
             .await?;
+            let tried = self.trials.of_page(&page, |type_name, state| review.needs_trial(type_name, state)).await?;
+            for (save, state, trial) in tried {
+                review.add_trial(&save.name, &save.type_name, state, trial);
+            }
             for listed in &page {
                 if let Some((pages, state)) = states.pages_of(&listed.save) {
                     review.check_tables(&pages, state).await?;

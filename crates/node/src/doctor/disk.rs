@@ -60,10 +60,16 @@ fn look(path: &Path) -> io::Result<DiskReport> {
         path: path.to_owned(),
         bytes: bytes(about.f_blocks),
         free_bytes: bytes(about.f_bavail),
+        is_in_memory: is_in_memory(path),
         exposed: exposed(path),
         writes: Some(time_writes(path)?),
         failed: None,
     })
+}
+
+/// Returns whether the file system is tmpfs or ramfs.
+fn is_in_memory(path: &Path) -> bool {
+    rustix::fs::statfs(path).is_ok_and(|about| matches!(about.f_type as u32, 0x0102_1994 | 0x8584_58f6))
 }
 
 /// Returns the key files that other users can read. There are none if other users cannot enter the data directory.
@@ -152,6 +158,12 @@ mod tests {
         let _hanging = turn.clone().lock_owned().await;
         let disk = within(Duration::from_millis(20), dir.path().to_owned(), turn).await;
         assert_eq!(disk.failed.as_deref(), Some("the disk did not respond within 20ms"));
+    }
+
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn a_file_system_in_memory_is_recognized() {
+        assert_eq!(["/dev/shm", "/proc"].map(|path| is_in_memory(Path::new(path))), [true, false]);
     }
 
     #[test]

@@ -9,7 +9,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use odeon_protocol::{
-    Address, Direct, Failure, Reason,
+    Address, Direct, Failure,
     api::{CreatedActor, DeleteReply},
     control::{Policy, Spec, WireCodec},
     frame::Extension,
@@ -96,11 +96,8 @@ pub(super) async fn tell(
         shared.gateway.ask(message, wait(query.timeout.as_deref())?).await?;
         return Ok(Json(json!({})).into_response());
     }
-    match shared.gateway.tell(message, TELL_RETURN_WAIT).await {
-        // A message whose handler failed was accepted.
-        Err(failure) if failure.reason != Reason::Failed => Err(failure.into()),
-        _ => Ok(StatusCode::ACCEPTED.into_response()),
-    }
+    shared.gateway.tell(message, TELL_RETURN_WAIT).await?;
+    Ok(StatusCode::ACCEPTED.into_response())
 }
 
 #[derive(Deserialize)]
@@ -113,7 +110,11 @@ pub(super) struct MessageQuery {
 
 impl MessageQuery {
     fn extensions(&self) -> Result<&'static [Extension<'static>], HttpError> {
-        Ok(if switch("strict", self.strict.as_deref())? { &[Extension::Strict] } else { &[] })
+        Ok(match (&self.strict, switch("strict", self.strict.as_deref())?) {
+            (None, _) => &[],
+            (Some(_), true) => &[Extension::Strict],
+            (Some(_), false) => &[Extension::Lenient],
+        })
     }
 
     /// Whether to wait until the message was handled.

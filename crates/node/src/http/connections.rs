@@ -2,20 +2,31 @@
 //!
 //! Without these limits, a thousand clients that each send half a request would use up the agent's file descriptors. The agent could then
 //! neither serve its operator nor start a worker.
+//!
+//! A connection above the limit is served one request. A health probe gets its answer, and any other request is refused.
 
-use super::{bad_query, pipeline::RequestPipeline};
+use super::{
+    HttpError, bad_query,
+    guard::{Peer, is_probe},
+    pipeline::RequestPipeline,
+};
 use crate::doctor::open_files;
-use hyper::{server::conn::http1, service::service_fn};
+use axum::{
+    http::{Request, StatusCode},
+    response::{IntoResponse, Response},
+};
+use hyper::{body::Incoming, server::conn::http1, service::service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use odeon_protocol::limits::{HTTP_CONNECTIONS_MAX, HTTP_HEAD_WAIT, HTTP_UNREAD_FOR};
 use odeon_sys::task::boxed;
 use rustix::net::sockopt::set_tcp_user_timeout;
-use std::{convert::Infallible, net::IpAddr, pin::pin, sync::Arc, time::Duration};
+use std::{collections::VecDeque, convert::Infallible, net::SocketAddr, pin::pin, sync::Arc, time::Duration};
 use tokio::{
     io::{self, AsyncRead, AsyncWrite, AsyncWriteExt},
     net::{TcpListener, TcpStream},
     sync::Semaphore,
-    time::{sleep, timeout},
+    task::JoinHandle,
+    time::{Instant, sleep, sleep_until, timeout},
 };
 use tokio_rustls::{TlsAcceptor, server::TlsStream};
 use tokio_util::sync::CancellationToken;
@@ -24,6 +35,35 @@ use tokio_util::sync::CancellationToken;
 const ACCEPT_RETRY_DELAY: Duration = Duration::from_millis(100);
 /// How long a connection may take to finish its response when the agent stops.
 const LAST_RESPONSE: Duration = Duration::from_secs(60);
+/// The number of connections above the limit that are open at once.
+const SURPLUS_MAX: usize = 64;
+/// A connection above the limit has at least this long for its request, before a newer one may replace it.
+const SURPLUS_GRACE: Duration = Duration::from_millis(100);
+
+/// Which requests a connection may make.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Admitted {
+    Fully,
+    ForOneProbe,
+}
+
+/// The connections above the limit, oldest first, with the times at which they were accepted.
+#[derive(Default)]
+struct Surplus(VecDeque<(Instant, JoinHandle<()>)>);
+
+impl Surplus {
+    /// Closes the oldest connection if there are too many, so that silent clients cannot keep probes out.
+    async fn make_room(&mut self) {
+        self.0.retain(|(_, task)| !task.is_finished());
+        if self.0.len() >= SURPLUS_MAX
+            && let Some((accepted_at, task)) = self.0.front()
+        {
+            sleep_until(*accepted_at + SURPLUS_GRACE).await;
+            task.abort();
+            self.0.pop_front();
+        }
+    }
+}
 
 /// Returns the connection limit, which is a quarter of the limit on open files and at most `HTTP_CONNECTIONS_MAX`.
 pub(super) fn most() -> usize {
@@ -36,23 +76,25 @@ pub(super) fn most() -> usize {
 pub(super) async fn serve(listener: &TcpListener, pipeline: Arc<RequestPipeline>, stop: CancellationToken) {
     let most = most();
     let room = Arc::new(Semaphore::new(most));
+    let mut surplus = Surplus::default();
     loop {
-        // Further connections wait in the kernel's backlog. Silent connections time out and make room for them.
         let accepted = async {
-            let place = room.clone().acquire_owned().await;
-            (place, listener.accept().await)
+            surplus.make_room().await;
+            listener.accept().await
         };
-        let (place, accepted) = tokio::select! {
-            accepted = accepted => accepted,
-            () = stop.cancelled() => break,
-        };
+        let Some(accepted) = stop.run_until_cancelled(accepted).await else { break };
         match accepted {
             Ok((stream, from)) => {
-                let (pipeline, stop) = (pipeline.clone(), stop.clone());
-                tokio::spawn(boxed(async move {
+                let place = room.clone().try_acquire_owned().ok();
+                let admitted = if place.is_some() { Admitted::Fully } else { Admitted::ForOneProbe };
+                let connection = one(stream, from, admitted, pipeline.clone(), stop.clone());
+                let task = tokio::spawn(boxed(async move {
                     let _place = place;
-                    one(stream, from.ip().to_canonical(), pipeline, stop).await;
+                    connection.await;
                 }));
+                if admitted == Admitted::ForOneProbe {
+                    surplus.0.push_back((Instant::now(), task));
+                }
             }
             Err(error) => {
                 tracing::warn!(%error, "failed to accept an HTTP connection");
@@ -64,19 +106,32 @@ pub(super) async fn serve(listener: &TcpListener, pipeline: Arc<RequestPipeline>
     let _ = room.acquire_many(u32::try_from(most).unwrap_or(u32::MAX)).await;
 }
 
-async fn one(stream: TcpStream, ip: IpAddr, pipeline: Arc<RequestPipeline>, stop: CancellationToken) {
+async fn one(
+    stream: TcpStream,
+    from: SocketAddr,
+    admitted: Admitted,
+    pipeline: Arc<RequestPipeline>,
+    stop: CancellationToken,
+) {
+    let peer = pipeline.rules.identify(&stream, from);
     // A failure only increases latency.
     let _ = stream.set_nodelay(true);
     // Otherwise a client that stops reading would keep its place permanently.
     let _ = set_tcp_user_timeout(&stream, HTTP_UNREAD_FOR.as_millis() as u32);
     let Some(tls) = pipeline.rules.credentials.tls.as_ref().map(|tls| tls.get().clone()) else {
-        return serve_requests(stream, ip, pipeline, stop).await;
+        return serve_requests(stream, peer, admitted, pipeline, stop).await;
     };
     match stop.run_until_cancelled(timeout(HTTP_HEAD_WAIT, accept_tls(&tls, stream))).await {
-        Some(Ok(Ok(stream))) => Box::pin(serve_requests(stream, ip, pipeline, stop)).await,
-        Some(Ok(Err(error))) => tracing::debug!(%ip, %error, "the TLS handshake of an HTTP client failed"),
+        Some(Ok(Ok(stream))) => Box::pin(serve_requests(stream, peer, admitted, pipeline, stop)).await,
+        Some(Ok(Err(error))) => tracing::debug!(ip = %peer.ip, %error, "the TLS handshake of an HTTP client failed"),
         Some(Err(_)) | None => {}
     }
+}
+
+fn too_many_connections() -> Response {
+    let text =
+        format!("the agent has reached its limit of {} HTTP connections. Use fewer connections, or retry", most());
+    HttpError::new(StatusCode::TOO_MANY_REQUESTS, "full", text).into_response()
 }
 
 async fn accept_tls(tls: &TlsAcceptor, mut stream: TcpStream) -> io::Result<TlsStream<TcpStream>> {
@@ -98,15 +153,21 @@ async fn accept_tls(tls: &TlsAcceptor, mut stream: TcpStream) -> io::Result<TlsS
 
 async fn serve_requests(
     stream: impl AsyncRead + AsyncWrite + Unpin,
-    ip: IpAddr,
+    peer: Peer,
+    admitted: Admitted,
     pipeline: Arc<RequestPipeline>,
     stop: CancellationToken,
 ) {
     let mut server = http1::Builder::new();
-    server.timer(TokioTimer::new()).header_read_timeout(HTTP_HEAD_WAIT);
-    let service = service_fn(move |request| {
+    server.timer(TokioTimer::new()).header_read_timeout(HTTP_HEAD_WAIT).keep_alive(admitted == Admitted::Fully);
+    let service = service_fn(move |request: Request<Incoming>| {
         let pipeline = pipeline.clone();
-        async move { Ok::<_, Infallible>(pipeline.respond(request, ip).await) }
+        async move {
+            if admitted == Admitted::ForOneProbe && !is_probe(request.uri().path()) {
+                return Ok::<_, Infallible>(too_many_connections());
+            }
+            Ok(pipeline.respond(request, peer).await)
+        }
     });
     let mut connection = pin!(server.serve_connection(TokioIo::new(stream), service));
     tokio::select! {
@@ -124,25 +185,29 @@ mod tests {
     use tokio::io::AsyncReadExt;
 
     #[tokio::test]
-    async fn a_connection_above_the_limit_is_served_when_another_closes() {
+    async fn above_the_limit_a_probe_is_answered_and_other_requests_are_refused() {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
-        let pipeline = RequestPipeline::new(Arc::default(), Arc::default(), axum::Router::new());
+        let routes = axum::Router::new().route("/healthz", axum::routing::get(|| async { "alive" }));
+        let pipeline = RequestPipeline::new(Arc::default(), Arc::default(), routes);
         tokio::spawn(async move { serve(&listener, Arc::new(pipeline), CancellationToken::new()).await });
-        let request = async || {
+        let request = async |path: &str| {
             let mut stream = TcpStream::connect(address).await.unwrap();
-            stream.write_all(b"GET / HTTP/1.1\r\nHost: localhost\r\n\r\n").await.unwrap();
-            stream
+            stream.write_all(format!("GET {path} HTTP/1.1\r\nHost: localhost\r\n\r\n").as_bytes()).await.unwrap();
+            let mut status = [0; 12];
+            timeout(HTTP_HEAD_WAIT / 2, stream.read_exact(&mut status)).await.unwrap().unwrap();
+            (stream, String::from_utf8_lossy(&status[9..]).into_owned())
         };
-        let mut served = Vec::new();
+        let mut open = Vec::new();
         for _ in 0..most() {
-            let mut stream = request().await;
-            stream.read_u8().await.unwrap();
-            served.push(stream);
+            open.push(request("/healthz").await.0);
         }
-        let mut waiting = request().await;
-        assert!(timeout(Duration::from_millis(50), waiting.read_u8()).await.is_err());
-        served.pop();
-        assert_eq!(timeout(HTTP_HEAD_WAIT / 2, waiting.read_u8()).await.unwrap().unwrap(), b'H');
+        for _ in 0..2 * SURPLUS_MAX {
+            open.push(TcpStream::connect(address).await.unwrap());
+        }
+        assert_eq!([request("/healthz").await.1, request("/").await.1], ["200", "429"]);
+        open.swap_remove(0);
+        let until_served = async { while request("/").await.1 == "429" {} };
+        timeout(HTTP_HEAD_WAIT / 2, until_served).await.unwrap();
     }
 }

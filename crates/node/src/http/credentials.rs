@@ -41,7 +41,12 @@ impl Source {
     }
 
     fn read(&self) -> Result<String, CredentialError> {
-        text_of(&self.file).map_err(|why| self.error(why))
+        text_of(&self.file).map_err(|why| match why.kind() {
+            io::ErrorKind::InvalidData => self.error(
+                "it is not UTF-8 text. Convert a DER file to PEM with `openssl x509 -inform der` or `openssl pkey -inform der`",
+            ),
+            _ => self.error(why),
+        })
     }
 }
 
@@ -119,7 +124,7 @@ impl Credentials {
     }
 
     pub(super) const fn has_files(&self) -> bool {
-        self.token.is_some() || self.tls.is_some()
+        self.token.is_some() || self.read_token.is_some() || self.tls.is_some()
     }
 
     /// Applies the files that have changed. It blocks on the disk.
@@ -154,6 +159,11 @@ fn load_tls([cert, key]: &[Source; 2]) -> Result<TlsAcceptor, CredentialError> {
     let chain = chain.ok_or_else(|| cert.error("it has no complete certificate in PEM format"))?;
     let private = PrivateKeyDer::from_pem_slice(key.read()?.as_bytes());
     let private = private.map_err(|_| key.error("it has no unencrypted private key in PEM format"))?;
+    if provider().key_provider.load_private_key(private.clone_key()).is_err() {
+        return Err(
+            key.error("its key has an unsupported type. Use RSA with 2048 to 4096 bits, P-256, P-384 or Ed25519")
+        );
+    }
     let builder = ServerConfig::builder_with_provider(provider()).with_safe_default_protocol_versions();
     match builder.and_then(|builder| builder.with_no_client_auth().with_single_cert(chain, private)) {
         Ok(config) => Ok(Arc::new(config).into()),
@@ -176,6 +186,22 @@ mod tests {
         config.http_token_file = Some(folder.path().join("token"));
         config.http_read_token_file = config.http_token_file.clone();
         assert!(Credentials::open(&config).is_err_and(|error| error.to_string().contains("the same token")));
+    }
+
+    #[test]
+    fn an_unusable_key_is_named_with_the_cause() {
+        let folder = tempfile::tempdir().unwrap();
+        let pem = |label: &str| format!("-----BEGIN {label}-----\nMAA=\n-----END {label}-----\n").into_bytes();
+        let mut config = AgentConfig::new("h1", folder.path());
+        let [cert, key] = ["cert", "key"].map(|name| folder.path().join(name));
+        fs::write(&cert, pem("CERTIFICATE")).unwrap();
+        config.http_cert = Some(cert);
+        config.http_key = Some(key.clone());
+        for (contents, cause) in [(pem("EC PRIVATE KEY"), "unsupported type"), (vec![0x30, 0x82, 0x04], "DER")] {
+            fs::write(&key, contents).unwrap();
+            let error = Credentials::open(&config).err().unwrap().to_string();
+            assert!(error.starts_with("--http-key") && error.contains(cause), "{error}");
+        }
     }
 
     #[test]

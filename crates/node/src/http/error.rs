@@ -1,4 +1,4 @@
-//! The format of HTTP errors: `{"error": {"kind", "message", "may_have_run"}}`.
+//! The format of HTTP errors: `{"error": {"kind", "message", "may_have_run"}}`. A declared exception also has `class` and `data`.
 
 use axum::{
     Json,
@@ -15,15 +15,22 @@ pub(super) struct HttpError {
     kind: &'static str,
     message: String,
     may_have_run: bool,
+    /// The class and the attributes of a declared exception.
+    raised: Option<Box<(String, Value)>>,
 }
 
 impl HttpError {
     pub(super) fn new(status: StatusCode, kind: &'static str, message: impl Into<String>) -> Self {
-        Self { status, kind, message: message.into(), may_have_run: false }
+        Self { status, kind, message: message.into(), may_have_run: false, raised: None }
     }
 
     pub(super) fn body(&self) -> Value {
-        json!({ "error": { "kind": self.kind, "message": self.message, "may_have_run": self.may_have_run } })
+        let mut error = json!({ "kind": self.kind, "message": self.message, "may_have_run": self.may_have_run });
+        if let Some((class, data)) = self.raised.as_deref() {
+            error["class"] = class.as_str().into();
+            error["data"] = data.clone();
+        }
+        json!({ "error": error })
     }
 }
 
@@ -35,7 +42,14 @@ impl From<Failure> for HttpError {
             }
             other => other,
         };
-        Self { status, kind, message: failed.text, may_have_run: failed.may_have_run }
+        let is_undone = matches!(failed.detail(), Some(FailureDetail::Raised { is_undone: true, .. }));
+        let (message, raised) = match failed.detail() {
+            Some(FailureDetail::Raised { summary, class, data, .. }) => {
+                (summary.to_owned(), Some(Box::new((class.to_owned(), serde_json::from_str(data).unwrap_or_default()))))
+            }
+            _ => (failed.text, None),
+        };
+        Self { status, kind, message, may_have_run: failed.may_have_run && !is_undone, raised }
     }
 }
 
@@ -81,6 +95,14 @@ fn status_of(reason: Reason) -> (StatusCode, &'static str) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_declared_exception_has_its_class_and_data_as_fields() {
+        let text = "Overdrawn: 5 missing\nraised: Overdrawn,BankError {\"missing\": 5}";
+        let error = &HttpError::from(Refusal::new(Reason::Failed, text)).body()["error"];
+        let expected = [json!("Overdrawn: 5 missing"), json!("Overdrawn"), json!({ "missing": 5 })];
+        assert_eq!(["message", "class", "data"].map(|field| error[field].clone()), expected);
+    }
 
     #[test]
     fn reasons_map_to_the_documented_statuses() {

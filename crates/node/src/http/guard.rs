@@ -1,14 +1,20 @@
 //! Access control for the HTTP interface.
 //!
 //! - A bearer token is required outside of loopback. The read-only token opens only the routes that [`is_readable`] lists.
+//! - An agent without a token serves only its own user and root.
 //! - If no token is required, an unknown `Host` header is refused. Otherwise a web page in the operator's browser could reach the agent under
 //!   its own domain name (DNS rebinding). IP addresses are accepted.
 //! - A POST must either be JSON, or have no body and not come from a web page. This prevents cross-site requests, because a page cannot
 //!   send JSON to another origin without permission.
 
-use super::{credentials::Credentials, error::HttpError};
+use super::{credentials::Credentials, error::HttpError, socket_owner};
 use axum::http::{HeaderMap, Method, StatusCode, header};
-use std::net::IpAddr;
+use rustix::process::geteuid;
+use std::{
+    io,
+    net::{IpAddr, SocketAddr},
+};
+use tokio::net::TcpStream;
 
 /// What a request may do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -22,6 +28,22 @@ pub(super) enum Rights {
 pub(super) struct Caller {
     pub(super) rights: Rights,
     pub(super) ip: IpAddr,
+}
+
+/// The user of this machine who has opened a connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum LocalUser {
+    /// The agent's own user, or root.
+    Trusted,
+    Other,
+    Unknown,
+}
+
+/// The other end of a connection.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Peer {
+    pub(super) ip: IpAddr,
+    pub(super) user: LocalUser,
 }
 
 /// The access rules of one HTTP interface.
@@ -41,11 +63,35 @@ fn is_readable(path: &str) -> bool {
         || matches!(list, "reminders" | "deliveries" | "tasks" | "events" | "deployments")
 }
 
+pub(super) fn is_probe(path: &str) -> bool {
+    matches!(path, "/healthz" | "/readyz")
+}
+
+fn user_of(stream: &TcpStream, client: SocketAddr) -> io::Result<LocalUser> {
+    let owner = socket_owner::of(client, stream.local_addr()?)?;
+    Ok(if owner.is_root() || owner == geteuid() { LocalUser::Trusted } else { LocalUser::Other })
+}
+
 impl AccessRules {
+    /// Identifies the client of a new connection. Its user matters only to an agent without a token.
+    pub(super) fn identify(&self, stream: &TcpStream, client: SocketAddr) -> Peer {
+        let user = match self.credentials.token {
+            Some(_) => LocalUser::Unknown,
+            None => user_of(stream, client).unwrap_or(LocalUser::Unknown),
+        };
+        Peer { ip: client.ip().to_canonical(), user }
+    }
+
     /// Returns the rights of a request, or why it is not allowed.
-    pub(super) fn check(&self, method: &Method, path: &str, headers: &HeaderMap) -> Result<Rights, HttpError> {
+    pub(super) fn check(
+        &self,
+        user: LocalUser,
+        method: &Method,
+        path: &str,
+        headers: &HeaderMap,
+    ) -> Result<Rights, HttpError> {
         // Health probes can use any host name, and these endpoints reveal nothing sensitive.
-        if matches!(path, "/healthz" | "/readyz") {
+        if is_probe(path) {
             return Ok(Rights::Read);
         }
         let host = headers.get(header::HOST).and_then(|host| host.to_str().ok()).unwrap_or_default();
@@ -60,7 +106,7 @@ impl AccessRules {
         if only_reads && (matches!(path, "/" | "/ui") || path.starts_with("/ui/")) {
             return Ok(Rights::Read);
         }
-        let rights = self.rights(headers)?;
+        let rights = self.rights(user, headers)?;
         if rights == Rights::Read && !(only_reads && is_readable(path)) {
             let text = "the read-only token does not permit this. Use the token in --http-token-file";
             return Err(HttpError::new(StatusCode::FORBIDDEN, "read_only", text));
@@ -78,13 +124,20 @@ impl AccessRules {
         Ok(rights)
     }
 
-    fn rights(&self, headers: &HeaderMap) -> Result<Rights, HttpError> {
+    fn rights(&self, user: LocalUser, headers: &HeaderMap) -> Result<Rights, HttpError> {
         let Credentials { token, read_token, .. } = &self.credentials;
         // If both files have the same token by mistake, it only reads.
         if read_token.as_ref().is_some_and(|token| has_token(headers, &token.get())) {
             Ok(Rights::Read)
-        } else if token.as_ref().is_none_or(|token| has_token(headers, &token.get())) {
+        } else if token.as_ref().map_or(user == LocalUser::Trusted, |token| has_token(headers, &token.get())) {
             Ok(Rights::Full)
+        } else if token.is_none() && read_token.is_none() {
+            let cause = match user {
+                LocalUser::Unknown => "the agent cannot tell which user has opened this connection",
+                _ => "this agent serves only its own user and root",
+            };
+            let text = format!("{cause}. To admit others, start it with --http-token-file or --http-read-token-file");
+            Err(HttpError::new(StatusCode::FORBIDDEN, "other_user", text))
         } else {
             let text = "a valid bearer token is required. See --http-token-file";
             Err(HttpError::new(StatusCode::UNAUTHORIZED, "token", text))
@@ -120,9 +173,19 @@ mod tests {
     use axum::response::IntoResponse;
 
     fn refused(guard: &AccessRules, method: &Method, path: &str, headers: &[(&'static str, &str)]) -> Option<u16> {
+        refused_for(LocalUser::Trusted, guard, method, path, headers)
+    }
+
+    fn refused_for(
+        user: LocalUser,
+        guard: &AccessRules,
+        method: &Method,
+        path: &str,
+        headers: &[(&'static str, &str)],
+    ) -> Option<u16> {
         let mut map = HeaderMap::new();
         headers.iter().for_each(|(name, value)| drop(map.insert(*name, value.parse().unwrap())));
-        guard.check(method, path, &map).err().map(|error| error.into_response().status().as_u16())
+        guard.check(user, method, path, &map).err().map(|error| error.into_response().status().as_u16())
     }
 
     fn guard(token: Option<&str>) -> AccessRules {
@@ -169,6 +232,23 @@ mod tests {
             ["/", "/ui/", "/ui/app.js", "/uix", "/openapi.json"].map(|path| get(path, &[])),
             [None, None, None, Some(401), Some(401)]
         );
+    }
+
+    #[test]
+    fn other_users_need_a_token() {
+        let mut with_read_token = guard(Some("read"));
+        with_read_token.credentials.read_token = with_read_token.credentials.token.take();
+        for user in [LocalUser::Other, LocalUser::Unknown] {
+            let get = |guard: &AccessRules, path, authorization| {
+                refused_for(user, guard, &Method::GET, path, &[("host", "localhost"), ("authorization", authorization)])
+            };
+            let paths = ["/healthz", "/ui/", "/metrics", "/v1/logs"];
+            assert_eq!(paths.map(|path| get(&guard(None), path, "Bearer ")), [None, None, Some(403), Some(403)]);
+            assert_eq!(paths.map(|path| get(&with_read_token, path, "")), [None, None, Some(401), Some(401)]);
+            assert_eq!(paths.map(|path| get(&with_read_token, path, "Bearer read")), [None, None, None, Some(403)]);
+            assert_eq!(paths.map(|path| get(&guard(Some("full")), path, "Bearer full")), [None; 4]);
+        }
+        assert_eq!(refused(&with_read_token, &Method::GET, "/v1/logs", &[("host", "localhost")]), None);
     }
 
     #[test]

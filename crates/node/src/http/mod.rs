@@ -3,7 +3,7 @@
 //! | module | responsibility |
 //! |---|---|
 //! | `port`, `credentials` | the listener, its tokens and its certificate |
-//! | `connections`, `pipeline`, `body`, `guard` | the steps that every request passes through, including access control |
+//! | `connections`, `pipeline`, `body`, `guard`, `socket_owner` | the steps that every request passes through, including access control |
 //! | `actors` | creating and stopping actors, and sending messages to them |
 //! | `live` | topics and streaming replies, as server-sent events |
 //! | `queries` | lists, statistics, logs and events |
@@ -23,10 +23,11 @@ mod openapi;
 mod pipeline;
 mod port;
 mod queries;
+mod socket_owner;
 mod workflows;
 
 use crate::{
-    controller::{ControllerHandle, Placement},
+    controller::{ControllerHandle, Placement, is_alone},
     inner_client,
     observe::{
         metrics::{Metrics, render_store},
@@ -36,7 +37,7 @@ use crate::{
 };
 use axum::{
     Json, Router,
-    extract::State,
+    extract::{Query, State},
     http::{StatusCode, header},
     response::{IntoResponse, Response},
     routing::{get, post},
@@ -123,7 +124,7 @@ fn routes(shared: Arc<HttpState>) -> Router {
         .route("/v1/logs", get(|state, query| queries::recent(state, query, OperatorCommand::Logs)))
         .route("/v1/events", get(|state, query| queries::recent(state, query, OperatorCommand::Events)))
         .route("/v1/dead-letters", get(|state| answer(state, OperatorCommand::DeadLetters)))
-        .route("/v1/deployments", get(|state| answer(state, OperatorCommand::Deployments)))
+        .route("/v1/deployments", get(queries::deployments))
         .route("/v1/deployments/{name}/history", get(queries::history))
         .route("/openapi.json", get(openapi::serve))
         .merge(dashboard::routes())
@@ -159,8 +160,17 @@ async fn metrics(State(shared): State<Arc<HttpState>>) -> Response {
     ([(header::CONTENT_TYPE, "text/plain; version=0.0.4")], text).into_response()
 }
 
-async fn ready(State(shared): State<Arc<HttpState>>) -> Result<Response, HttpError> {
-    let health: Health = shared.get(OperatorCommand::Health).await?;
+#[derive(serde::Deserialize)]
+struct ReadyQuery {
+    quorum: Option<String>,
+}
+
+async fn ready(State(shared): State<Arc<HttpState>>, Query(query): Query<ReadyQuery>) -> Result<Response, HttpError> {
+    let mut health: Health = shared.get(OperatorCommand::Health).await?;
+    if switch("quorum", query.quorum.as_deref())? && health.ready && is_alone(&shared.convention) {
+        health.ready = false;
+        health.waiting_for = Some("contact with a quorum of the voters".to_owned());
+    }
     let status = if health.ready { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
     Ok((status, Json(health)).into_response())
 }

@@ -5,7 +5,7 @@
 use super::{
     body::{BodyBudget, BodyError},
     error::HttpError,
-    guard::{AccessRules, Caller},
+    guard::{AccessRules, Caller, Peer},
 };
 use crate::observe::metrics::Metrics;
 use axum::{
@@ -18,7 +18,7 @@ use axum::{
 use hyper::{body::Incoming, service::Service};
 use hyper_util::service::TowerToHyperService;
 use odeon_protocol::limits::{BODY_BYTES_MAX, HTTP_BODY_WAIT};
-use std::{net::IpAddr, sync::Arc};
+use std::sync::Arc;
 use tokio::time::timeout;
 
 /// See the module documentation.
@@ -34,9 +34,9 @@ impl RequestPipeline {
         Self { rules, bodies: BodyBudget::new(), metrics, routes: TowerToHyperService::new(routes) }
     }
 
-    pub(super) async fn respond(&self, mut request: Request<Incoming>, ip: IpAddr) -> Response {
-        match self.rules.check(request.method(), request.uri().path(), request.headers()) {
-            Ok(rights) => request.extensions_mut().insert(Caller { rights, ip }),
+    pub(super) async fn respond(&self, mut request: Request<Incoming>, peer: Peer) -> Response {
+        match self.rules.check(peer.user, request.method(), request.uri().path(), request.headers()) {
+            Ok(rights) => request.extensions_mut().insert(Caller { rights, ip: peer.ip }),
             Err(error) => return error.into_response(),
         };
         self.metrics.http_requests.add(1);

@@ -157,3 +157,15 @@ pub(super) async fn describe_type(State(shared): Shared, Path(name): Path<String
 pub(super) async fn history(state: Shared, Path(name): Path<String>) -> Result<Json<Value>, HttpError> {
     answer(state, OperatorCommand::History { name }).await
 }
+
+/// Lists the deployments. A plan can quote stored values, so the read-only token does not get it.
+pub(super) async fn deployments(
+    State(shared): Shared,
+    Extension(caller): Extension<Caller>,
+) -> Result<Json<Value>, HttpError> {
+    let mut all = shared.admin(OperatorCommand::Deployments).await?;
+    for deployment in all.as_array_mut().into_iter().flatten().filter(|_| caller.rights == Rights::Read) {
+        deployment["plan"] = Value::Null;
+    }
+    Ok(Json(all))
+}

@@ -2,9 +2,10 @@
 
 use super::{Answers, HostQuery, Observer, activity::HostStats, events, journal, stats};
 use crate::host_query::{HostProblems, WakeErrors};
-use odeon_cluster::{problems::host::stuck_handler, rollout::start::SchemaRecords};
+use odeon_cluster::{Liveness, problems::host::stuck_handler, rollout::start::SchemaRecords};
 use odeon_protocol::{
     Reason,
+    activity::{ConvertedArgs, JsonArgs},
     api::{ActorRow, Event, HostResources, ListQuery, Listed, LogLine, Page, Problem, RecentQuery, Stats, TypeDetail},
     control::Refusal,
     erase::CollectTree,
@@ -93,6 +94,15 @@ impl Observer {
             newest.merge(records);
         }
         newest
+    }
+
+    /// Has a worker of this host or of another one convert arguments. Returns `None` if no worker with the type answers.
+    pub(crate) async fn convert_args(self, args: JsonArgs) -> Option<ConvertedArgs> {
+        let mut hosts = self.convention.hosts();
+        hosts.retain(|host| host.liveness == Liveness::Up && host.types.contains(&*args.type_name));
+        let host = hosts.iter().find(|host| host.node == self.convention.me()).or(hosts.first())?.node;
+        let (_, converted) = self.ask(&HostQuery::ConvertArgs(args), |node| node == host).await.given.pop()?;
+        converted
     }
 
     /// Describes one type, or all types. If hosts differ during a rollout, this host's version is preferred.

@@ -1,13 +1,14 @@
 //! `odeon inspect`: combines an actor's record in the name directory, its stored state and the answer of its worker.
 
 use super::{HOST_WAIT, HostQuery, Observer, activity::LISTED};
+use odeon_cluster::rollout::start::SchemaRecords;
 use odeon_protocol::{
     Address, Direct, NodeId, Reason,
     api::{ActorDetail, ActorStatus, WorkflowDetail},
     control::Refusal,
     directory::{NameRecord, NameState},
     erase::CollectTree,
-    shape::{json, read_fields},
+    shape::{HiddenFields, read_fields},
     state::StateSave,
     table::StoredTable,
     workflow::{WorkflowRecord, size_of_fields},
@@ -44,6 +45,24 @@ impl Observer {
         }
     }
 
+    /// Returns the fields of an actor's state that only an export shows.
+    pub(crate) async fn hidden_fields_of(&self, name: &str) -> Result<HiddenFields, Refusal> {
+        match self.states.read(name.into()).await? {
+            Some(save) => Ok(self.hidden_fields(&save.type_name).await),
+            None => Ok(HiddenFields::default()),
+        }
+    }
+
+    async fn hidden_fields(&self, type_name: &str) -> HiddenFields {
+        let me = self.convention.me();
+        let query = HostQuery::Schemas(vec![type_name.to_owned()]);
+        let own = self.ask::<SchemaRecords>(&query, |node| node == me).await.given.pop();
+        match own.and_then(|(_, records)| records.hidden_fields(type_name)) {
+            Some(hidden) => hidden,
+            None => self.schemas(vec![type_name.to_owned()]).await.hidden_fields(type_name).unwrap_or_default(),
+        }
+    }
+
     /// Returns the details from the host `node`. The failures are from all hosts, because the actor may have moved.
     async fn ask_host(&self, node: NodeId, actor: &str, place: Option<Direct>) -> Result<ActorDetail, SilentHost> {
         let (query, host) = (HostQuery::Inspect { actor: actor.to_owned(), place }, self.convention.host_name(node));
@@ -75,7 +94,7 @@ impl Observer {
         };
         let (mut detail, saved) = tokio::join!(live, timeout(HOST_WAIT, self.states.read(name.clone())));
         match saved {
-            Ok(Ok(Some(save))) => add_state(&mut detail, &save),
+            Ok(Ok(Some(save))) => add_state(&mut detail, &save, &self.hidden_fields(&save.type_name).await),
             Ok(Ok(None)) => {}
             Ok(Err(_)) | Err(_) => detail.notes.push("the state store did not respond. See `odeon status`".to_owned()),
         }
@@ -109,7 +128,7 @@ impl Observer {
 
 const A_TROUPE: &str = "a troupe (pool). `odeon troupes` on its host lists its members, which you can inspect";
 
-fn add_state(detail: &mut ActorDetail, save: &StateSave) {
+fn add_state(detail: &mut ActorDetail, save: &StateSave, hidden: &HiddenFields) {
     let Some(state) = &save.state else { return };
     if detail.type_name.is_empty() {
         (detail.type_name, detail.epoch) = (save.type_name.to_string(), save.id.epoch);
@@ -127,9 +146,8 @@ fn add_state(detail: &mut ActorDetail, save: &StateSave) {
     }
     match read_fields(&state.0) {
         Ok(fields) => {
-            let fields = fields
-                .iter()
-                .map(|field| (field.aliases.first().unwrap_or(&field.name).clone(), json::of_field(field)));
+            let fields =
+                fields.iter().map(|field| (field.aliases.first().unwrap_or(&field.name).clone(), hidden.show(field)));
             let mut fields: Map<_, _> = fields.collect_tree();
             // A state that is not a struct is one field without a name.
             detail.state = fields.remove("").or(Some(Value::Object(fields)));

@@ -16,7 +16,6 @@ use odeon_protocol::{
 use serde::Deserialize;
 use std::{borrow::Cow, collections::BTreeSet};
 use tokio::time::timeout;
-use tracing::warn;
 
 struct Recorded<'a>(&'a NameRecord);
 
@@ -39,11 +38,10 @@ impl Observer {
             deactivated
                 .extend(answers.iter().flat_map(|answer| Vec::<Direct>::deserialize(answer).unwrap_or_default()));
         }
-        // The list is needed most when something has failed, so it does not depend on the store.
-        let archived = self.states.archived().await.unwrap_or_else(|why| {
-            warn!("the list of global names lacks the archived actors: {why}");
-            Vec::new()
-        });
+        let archived = self.states.archived().await.map_err(|why| {
+            let text = format!("the archived actors cannot be listed: {why}. `odeon names --limit N` lists the others");
+            Refusal::new(why.reason, text)
+        })?;
         let directory = self.convention.directory(Directory::without_secrets);
         let archived = archived.iter().filter(|save| directory.name(&save.name).is_none()).map(archived_row);
         let mut rows: Vec<_> = directory.names().map(|record| self.row(record, &deactivated)).chain(archived).collect();

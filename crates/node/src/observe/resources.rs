@@ -63,13 +63,18 @@ fn ticks(stat: &str) -> Option<Ticks> {
 fn memory(text_of: impl Fn(&str) -> String) -> Option<(u64, u64)> {
     let (info, groups) = (text_of("/proc/meminfo"), text_of("/proc/self/cgroup"));
     let (all, free) = (value_of(&info, "MemTotal:")? << 10, value_of(&info, "MemAvailable:")? << 10);
-    let group = groups.lines().find_map(|line| line.strip_prefix("0::")).unwrap_or_default();
-    let file = |name| text_of(&format!("/sys/fs/cgroup{group}/memory.{name}"));
-    let (Ok(limit), Ok(used)) = (file("max").trim().parse::<u64>(), file("current").trim().parse::<u64>()) else {
-        return Some((all, free));
+    let group_of = |marker: &str| groups.lines().find_map(|line| Some(line.split_once(marker)?.1)).unwrap_or_default();
+    let limit_in = |folder: String, [limit, used, cached]: [&str; 3]| {
+        let file = |name| text_of(&format!("{folder}/memory.{name}"));
+        let used = file(used).trim().parse::<u64>().ok()?.saturating_sub(value_of(&file("stat"), cached).unwrap_or(0));
+        Some((file(limit).trim().parse::<u64>().ok()?, used))
     };
-    let used = used.saturating_sub(value_of(&file("stat"), "inactive_file").unwrap_or(0));
-    Some((all.min(limit), free.min(limit.saturating_sub(used))))
+    let version_1 = ["limit_in_bytes", "usage_in_bytes", "total_inactive_file"];
+    let limited = limit_in(format!("/sys/fs/cgroup{}", group_of("0::")), ["max", "current", "inactive_file"])
+        .or_else(|| limit_in(format!("/sys/fs/cgroup/memory{}", group_of(":memory:")), version_1))
+        // A container of version 1 sees the path of its group on the machine, but has only that group mounted.
+        .or_else(|| limit_in("/sys/fs/cgroup/memory".to_owned(), version_1));
+    Some(limited.map_or((all, free), |(limit, used)| (all.min(limit), free.min(limit.saturating_sub(used)))))
 }
 
 fn value_of(text: &str, key: &str) -> Option<u64> {
@@ -93,5 +98,20 @@ mod tests {
         };
         assert_eq!(["max\n", "1000\n"].map(with_limit), [Some((8192, 4096)), Some((1000, 300))]);
         assert_eq!(ticks("cpu  1 2 3 40 5 0 0 9 7 7\ncpu0 1"), Some((45, 60)));
+    }
+
+    #[test]
+    fn the_limit_of_a_control_group_of_version_1_is_found() {
+        for folder in ["/sys/fs/cgroup/memory/docker/7", "/sys/fs/cgroup/memory"] {
+            let text_of = |path: &str| match path.strip_prefix(folder).unwrap_or(path) {
+                "/proc/meminfo" => "MemTotal: 8 kB\nMemAvailable: 4 kB\n",
+                "/proc/self/cgroup" => "5:cpu:/other\n4:memory:/docker/7\n0::/\n",
+                "/memory.limit_in_bytes" => "1000\n",
+                "/memory.usage_in_bytes" => "900\n",
+                "/memory.stat" => "inactive_file 1\ntotal_inactive_file 200\n",
+                _ => "",
+            };
+            assert_eq!(memory(|path| text_of(path).to_owned()), Some((1000, 300)), "{folder}");
+        }
     }
 }

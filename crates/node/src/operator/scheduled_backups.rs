@@ -85,7 +85,7 @@ impl ScheduledBackups {
         let folder = self.folder.clone();
         blocking(move || folder.prepare()).await?;
         let target = BackupTarget::File { path: self.folder.file_at(now), force: false };
-        let request = BackupRequest { target, without_states: false, must_be_current: true };
+        let request = BackupRequest { target, without_states: false, without_quorum: false };
         let report = self.service.clone().backup(request).await?;
         info!(file = %report.file.display(), bytes = report.bytes, "wrote a scheduled backup");
         if !report.missing_builds.is_empty() {

@@ -10,6 +10,7 @@ use odeon_protocol::{
     state::{hex, unhex},
 };
 use odeon_sys::{clock::random, task::boxed};
+use tokio_util::sync::CancellationToken;
 
 impl OperatorService {
     /// Writes a backup as the agent's user. That gives nothing away, because the caller may start programs as that user.
@@ -19,14 +20,18 @@ impl OperatorService {
     }
 
     /// Begins a backup that the caller fetches, and returns the id of its stream.
-    pub(crate) fn stream_backup(self, without_states: bool) -> Result<u64, Refusal> {
+    pub(crate) fn stream_backup(
+        self,
+        without_states: bool,
+        without_quorum: bool,
+        reader_gone: CancellationToken,
+    ) -> Result<u64, Refusal> {
         let Self { convention, states, builds, operations, backup_streams, .. } = self;
         let id = random();
         // This also limits the number of streams.
         let progress = operations.begin(format!("backup to stream {id:x}"))?;
-        tokio::spawn(boxed(backup_streams.open(id, move |sender| async move {
-            let request =
-                BackupRequest { target: BackupTarget::Stream(sender), without_states, must_be_current: false };
+        tokio::spawn(boxed(backup_streams.open(id, reader_gone, move |sender| async move {
+            let request = BackupRequest { target: BackupTarget::Stream(sender), without_states, without_quorum };
             take_backup(&convention, &states, &builds, request, &progress).await
         })));
         Ok(id)

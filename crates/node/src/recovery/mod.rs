@@ -3,17 +3,19 @@
 //! | item | use |
 //! |---|---|
 //! | [`Survivor`] | creates a new Raft group from the data directory of one surviving voter |
+//! | [`DamagedHost`] | does the same if the identity record or the Raft log of the last host is damaged |
 //! | [`Backup`] | a file with the name directory, the states and the builds |
 //! | [`restore()`] | creates a new Raft group if only a backup is left |
 //!
-//! Both procedures create a group with a single voter. The group is identified by a *recovery* number, which is higher than all earlier
-//! ones. Both first check whether the old voters are reachable, so that a working cluster is not replaced by mistake.
+//! All procedures create a group with a single voter. The group is identified by a *recovery* number, which is higher than all earlier
+//! ones. All first check whether the old voters are reachable, so that a working cluster is not replaced by mistake.
 //!
 //! [`Directory::recovered`](odeon_cluster::directory::Directory::recovered) determines what changes in the name directory. An agent that
 //! meets an agent of a later recovery either follows it or exits (see `membership::recovered` in `odeon_convention`).
 
 mod archive;
 mod backup;
+mod damaged;
 mod folder;
 mod output;
 mod restore;
@@ -25,6 +27,7 @@ mod take;
 mod unpack;
 
 pub use backup::BackupError;
+pub use damaged::{DamagedHost, Remains};
 pub use odeon_convention::Backup;
 pub use odeon_store::offline::StoredReplica;
 pub use restore::{RestoreError, RestoreRequest, Restored, RestoredStates, restore};

@@ -152,7 +152,8 @@ pub(super) async fn write_data_directory(
 ) -> Result<Restored, RestoreError> {
     let ((backup, reader), (authority, key), data) = (archive, keys, &request.data);
     let contents = verify(reader, &mut |bytes| progress("checking", bytes))?;
-    let (belonging, beginning) = (belong(&backup, authority, key)?, beginning(&backup, key, &request.name)?);
+    let belonging = belong(&backup, authority, key).map_err(|error| unusable(&error))?;
+    let beginning = beginning(&backup, joiner(key, &request.name), later_than(backup.recovery))?;
     let (lock, staged) = (lock_empty(data)?, files.states.sibling("states.redb.new"));
     let (target, states) = state_target(request, &backup, contents, files, &staged).await?;
     let has_replica = matches!(target, StateTarget::Replica(_));
@@ -228,8 +229,8 @@ pub(super) fn authority_of(backup: &Backup) -> Result<Authority, RestoreError> {
     Ok(authority)
 }
 
-fn belong(backup: &Backup, authority: &Authority, key: &NodeKey) -> Result<Belonging, RestoreError> {
-    let certificate = authority.issue(key.public(), Role::Voter, wall()).map_err(|error| unusable(&error))?;
+pub(super) fn belong(backup: &Backup, authority: &Authority, key: &NodeKey) -> Result<Belonging, TlsError> {
+    let certificate = authority.issue(key.public(), Role::Voter, wall())?;
     Ok(Belonging {
         convention: backup.convention,
         voter: true,
@@ -247,8 +248,9 @@ fn belong(backup: &Backup, authority: &Authority, key: &NodeKey) -> Result<Belon
     })
 }
 
-fn beginning(backup: &Backup, key: &NodeKey, name: &str) -> Result<Beginning, Denied> {
-    let keeper = Joiner {
+/// Describes the new host.
+pub(super) fn joiner(key: &NodeKey, name: &str) -> Joiner {
+    Joiner {
         node: key.node(),
         key_hash: key.public().hash(),
         name: name.to_owned(),
@@ -257,13 +259,17 @@ fn beginning(backup: &Backup, key: &NodeKey, name: &str) -> Result<Beginning, De
         role: Role::Voter,
         witness: false,
         level: FEATURE_LEVEL,
-    };
-    let number = later_than(backup.recovery);
+    }
+}
+
+/// Returns the log of the recovery with this number.
+pub(super) fn beginning(backup: &Backup, keeper: Joiner, number: u64) -> Result<Beginning, Denied> {
+    let voter = keeper.node;
     let recovery =
         DirectoryRecovery { keeper, lost: backup.nodes.iter().copied().collect(), number, before: backup.recovery };
     Ok(Beginning {
         directory: backup.directory.recovered(&recovery)?,
-        voter: key.node(),
+        voter,
         term: recovery.raise(backup.term),
         index: backup.index.saturating_add(1),
         recovery: number,

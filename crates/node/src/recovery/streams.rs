@@ -7,8 +7,9 @@ use odeon_protocol::{
     state::hex,
 };
 use parking_lot::Mutex;
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, pin::pin, sync::Arc, time::Duration};
 use tokio::{sync::mpsc, time::timeout};
+use tokio_util::sync::CancellationToken;
 
 const PART_BYTES: usize = 256 << 10;
 /// A backup whose reader takes no part for this long is abandoned, because it holds snapshots of the replicas.
@@ -40,20 +41,33 @@ impl BackupSender {
 
 impl BackupStreams {
     /// Opens a stream. The returned task runs the backup, and removes the stream when it was read or abandoned.
-    pub(crate) fn open<B, F>(&self, id: u64, backup: B) -> impl Future<Output = ()> + use<B, F>
+    pub(crate) fn open<B, F>(
+        &self,
+        id: u64,
+        reader_gone: CancellationToken,
+        backup: B,
+    ) -> impl Future<Output = ()> + use<B, F>
     where
         B: FnOnce(BackupSender) -> F,
         F: Future<Output = Result<BackupReport, Refusal>>,
     {
         let ((sender, receiver), streams) = (mpsc::channel(1), self.clone());
         self.0.lock().insert(id, Arc::new(receiver.into()));
-        async move {
+        let run = async move {
             let end = backup(BackupSender(sender.clone())).await.map(BackupPart::End);
             if sender.send_timeout(end, READER_TIMEOUT).await.is_ok() {
                 // There is room again when the reader has taken the end.
                 _ = timeout(READER_TIMEOUT, sender.reserve()).await;
             }
+        };
+        async move {
+            let mut run = pin!(run);
+            let is_done = reader_gone.run_until_cancelled(&mut run).await.is_some();
             streams.0.lock().remove(&id);
+            if !is_done {
+                // Its next part fails without a receiver.
+                run.await;
+            }
         }
     }
 
@@ -75,7 +89,7 @@ mod tests {
             let backup = |sender: BackupSender| async move {
                 sender.send(&vec![0; 2 * PART_BYTES + 1]).await.map(|()| BackupReport::default())
             };
-            let task = tokio::spawn(streams.open(7, backup));
+            let task = tokio::spawn(streams.open(7, CancellationToken::new(), backup));
             for read in 0..reads {
                 assert_eq!(matches!(streams.clone().read(7).await.unwrap(), BackupPart::End(_)), read == 3);
             }
@@ -83,5 +97,19 @@ mod tests {
             assert!(streams.0.lock().is_empty());
             assert_eq!(streams.read(7).await, Err(abandoned()));
         }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_backup_ends_with_its_reader() {
+        let reader_gone = CancellationToken::new();
+        let began = tokio::time::Instant::now();
+        let backup = |sender: BackupSender| async move {
+            sender.send(&vec![0; 3 * PART_BYTES]).await.map(|()| BackupReport::default())
+        };
+        let task = tokio::spawn(BackupStreams::default().open(7, reader_gone.clone(), backup));
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        reader_gone.cancel();
+        task.await.unwrap();
+        assert!(began.elapsed() < READER_TIMEOUT);
     }
 }

@@ -19,7 +19,7 @@ use odeon_convention::{
 use odeon_protocol::{NodeId, Time, level::FEATURE_LEVEL};
 use odeon_store::offline;
 use odeon_sys::{clock::now, medium::Medium};
-use odeon_transport::tls::NodeKey;
+use odeon_transport::tls::{NodeKey, TlsError};
 use std::{
     fs, io,
     path::{Path, PathBuf},
@@ -70,6 +70,21 @@ pub enum RecoverError {
         /// The total number of voters.
         of: usize,
     },
+    /// This host's files are damaged, and another agent of its cluster is running.
+    #[error(
+        "the files of this host are damaged, but another host is running at {0}. Move the data directory aside, evict this \
+         host and join again. If the cluster has no quorum, recover the other host, or use `--force` to continue with this one"
+    )]
+    OtherHostRuns(String),
+    /// No file has the host's name.
+    #[error("the data directory {} no longer has the name of its host. Specify it with --name", .0.display())]
+    NoName(PathBuf),
+    /// No file has the cluster's id.
+    #[error("no file in the data directory {} can be read. Keep it, and restore a backup into another one", .0.display())]
+    NothingLeft(PathBuf),
+    /// A key or a certificate cannot be created.
+    #[error("cannot create this host's certificate: {0}")]
+    Certificate(#[from] TlsError),
     /// The log file is damaged or has an unsupported version.
     #[error("{0}")]
     Log(String),
@@ -463,7 +478,7 @@ mod tests {
         let file = dir.path().join("directory.redb");
         fs::write(&file, b"this is no database").unwrap();
         let error_text = refused(&dir);
-        assert!(error_text.contains("directory.redb") && error_text.contains("Restore the file"), "{error_text}");
+        assert!(error_text.contains("directory.redb") && error_text.contains("`odeon recover`"), "{error_text}");
         fs::remove_file(&file).unwrap();
         let missing = format!("directory.redb in the data directory {} is missing", dir.path().display());
         assert!(refused(&dir).contains(&missing));

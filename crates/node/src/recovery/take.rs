@@ -14,8 +14,8 @@ use std::sync::atomic::AtomicU64;
 pub(crate) struct BackupRequest {
     pub(crate) target: BackupTarget,
     pub(crate) without_states: bool,
-    /// Whether to fail instead of writing a backup that may lack committed states or names.
-    pub(crate) must_be_current: bool,
+    /// Whether to accept a backup that may lack committed states or names.
+    pub(crate) without_quorum: bool,
 }
 
 /// Writes the directory, the states and the builds of the deployments to one file or stream.
@@ -26,17 +26,18 @@ pub(crate) async fn take_backup(
     request: BackupRequest,
     progress: &Progress,
 ) -> Result<BackupReport, Refusal> {
-    let BackupRequest { target, without_states, must_be_current } = request;
+    let BackupRequest { target, without_states, without_quorum } = request;
     let directory =
         || async { convention.backup().await.map_err(|why| Refusal::new(Reason::NoQuorum, why.to_string())) };
     // This fails on a host that has no log, before any replica is paused.
     directory().await?;
-    if must_be_current && states.awaits_import() {
-        return Err(Refusal::new(Reason::NoQuorum, "the state store is waiting for an import"));
+    if !without_states && states.awaits_import() {
+        let text = "the state store is waiting for an import, so the backup would have no states. To accept that, run \
+                    `odeon backup --without-states`";
+        return Err(Refusal::new(Reason::NoQuorum, text));
     }
     let (file, mut output) = (target.path().to_owned(), Output::open(target).await?);
-    // The states of a store that awaits an import would be mistaken for complete.
-    let cut = match without_states || states.is_unused() || states.awaits_import() {
+    let cut = match without_states || states.is_unused() {
         true => None,
         false => {
             Some(states.cut().await.map_err(|why| Refusal::new(Reason::NoQuorum, format!("backup failed: {why}")))?)
@@ -45,11 +46,13 @@ pub(crate) async fn take_backup(
     // The directory is taken after the states, so that it has their names.
     let (backup, fresh) = directory().await?;
     let (names, hosts, mut needed) = (backup.names(), backup.hosts(), backup.directory.needed_builds());
-    output.write(Section::Directory(Box::new(backup))).await?;
     let is_consistent = cut.as_ref().map(StateCut::is_consistent);
-    if must_be_current && (!fresh || is_consistent == Some(false)) {
-        return Err(Refusal::new(Reason::NoQuorum, "no quorum of the voters or of the state replicas is reachable"));
+    if !without_quorum && (!fresh || is_consistent == Some(false)) {
+        let text = "no quorum of the voters or of the state replicas is reachable, so the backup could lack acknowledged \
+                    changes. To accept that, run `odeon backup --without-quorum`";
+        return Err(Refusal::new(Reason::NoQuorum, text));
     }
+    output.write(Section::Directory(Box::new(backup))).await?;
     let count = match cut {
         Some(cut) => Some(write_states(&mut output, cut, progress).await?),
         None => None,

@@ -267,7 +267,11 @@ impl UnitTask {
                 }
                 result => result,
             },
-            cause = process.wait() => Err(StartupError::Terminated(cause)),
+            // A process exits when it is refused, and its exit may be reported before the refusal.
+            cause = process.wait() => match time::timeout(EXIT_WAIT, &mut result).await {
+                Ok(Ok(Err(why @ StartupError::Handshake(HandshakeError::OtherProtocol(_) | HandshakeError::Refused(_))))) => Err(why),
+                _ => Err(StartupError::Terminated(cause)),
+            },
             () = time::sleep_until(started + self.launch.start_wait()) => Err(StartupError::Late(self.launch.start_wait())),
             () = ordered_to_end(&mut self.orders, &mut self.after) => Err(StartupError::Stopped),
         }

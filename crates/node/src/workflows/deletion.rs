@@ -4,15 +4,13 @@
 //! its type no longer exists. With `force`, that work is discarded.
 
 use super::Workflows;
-use odeon_cluster::{
-    directory::NameRecord,
-    workflow::{WorkflowRecord, WorkflowRequest},
-};
+use odeon_cluster::{directory::NameRecord, workflow::WorkflowRequest};
 use odeon_protocol::{
     Address, Direct, Reason,
-    api::DeleteReply,
+    api::{DeleteReply, ForgetReply},
     control::{Refusal, ToAgent},
     limits::DELETE_WAIT,
+    workflow::{may_have_work, refusal_to_forget},
 };
 use std::{sync::Arc, time::Duration};
 use tokio::time::{Instant, sleep};
@@ -36,13 +34,14 @@ impl Workflows {
         let (began, mut has_existed) = (Instant::now(), false);
         let request = if force { WorkflowRequest::ForceDelete } else { WorkflowRequest::Delete };
         while began.elapsed() < DELETE_WAIT {
-            let record = self.states.record_without_idle_holder(&name).await?;
-            let state = self.states.read(name.clone()).await?.and_then(|save| save.state);
-            if record.is_none() && state.is_none() {
+            let record = self.states.record_for_deletion(&name).await?;
+            let state = self.states.read(name.clone()).await.map(|save| save?.state);
+            if record.is_none() && matches!(state, Ok(None)) {
                 return Ok(DeleteReply { deleted: has_existed });
             }
             has_existed = true;
-            let has_work = !force && state.is_some_and(|state| may_have_work(&state.0));
+            // With `force`, a state that cannot be read is deleted too.
+            let has_work = !force && state?.is_some_and(|state| may_have_work(&state.0));
             let is_deleted = match &record {
                 _ if has_work => self.ask_to_delete(&name, record.as_ref(), &request, true).await?,
                 Some(NameRecord { holder: Some(_), .. }) => {
@@ -60,6 +59,25 @@ impl Workflows {
             Reason::Deadline,
             format!("{name} was not deleted, because it keeps running. Stop its senders first"),
         ))
+    }
+
+    /// Deletes the state of a name that no actor holds, and frees the name. It refuses to discard deliveries and tasks.
+    pub(crate) async fn forget(self, target: String) -> Result<ForgetReply, Refusal> {
+        let Ok(Address::Named { name, .. }) = target.parse() else {
+            return Err(Refusal::new(Reason::Protocol, format!("{target} is not a global name")));
+        };
+        let record = self.states.record_for_deletion(&name).await?;
+        if record.as_ref().is_some_and(|record| record.holder.is_some()) {
+            return Ok(ForgetReply { free: false, unknown: None });
+        }
+        let state = self.states.read(name.clone()).await?.and_then(|save| save.state);
+        if state.is_some_and(|state| may_have_work(&state.0)) {
+            return Err(refusal_to_forget(&name));
+        }
+        match record {
+            Some(record) => Ok(ForgetReply { free: self.states.forget(&record).await?, unknown: None }),
+            None => self.states.delete_unrecorded(&name).await,
+        }
     }
 
     /// Returns `false` if the actor has to be checked again.
@@ -120,25 +138,5 @@ impl Workflows {
         }
         self.states.until_record_is_gone(name, epoch).await;
         Ok(())
-    }
-}
-
-/// A record that this agent cannot read counts too, because a worker of a later release may have written it.
-fn may_have_work(state: &[u8]) -> bool {
-    WorkflowRecord::of_state(state).map_or(true, |record| record.is_some_and(|record| record.has_unfinished_work()))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use odeon_protocol::{shape::begin_state, workflow::append_serialized};
-
-    #[test]
-    fn a_record_of_a_later_release_may_have_deliveries() {
-        let mut state = Vec::new();
-        begin_state(&mut state);
-        assert!(!may_have_work(&state));
-        append_serialized(&mut state, &[99; 16]);
-        assert!(may_have_work(&state));
     }
 }

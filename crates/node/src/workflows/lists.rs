@@ -33,14 +33,20 @@ impl Workflows {
         let after = after.unwrap_or_else(|| format!("{type_name}.~"));
         let (stored, mut end) = match self.states.is_unused() {
             true => (Vec::new(), None),
-            false => self.states.page(Some(after.as_str().into()), false).await?,
+            false => self.states.page_with_placeholders(Some(after.as_str().into()), false).await?,
         };
         let recorded: Vec<Arc<str>> = self.convention.directory(|directory| {
             directory.names_after(Some(&after)).take(KEYS_PAGE_ENTRIES).map(|record| record.name.clone()).collect()
         });
         // The page ends where the first of its two sources may have more.
         end = end.into_iter().chain(recorded.get(KEYS_PAGE_ENTRIES - 1).cloned()).min();
-        let names: BTreeSet<_> = stored.into_iter().map(|listed| listed.save.name).chain(recorded).collect_tree();
+        let mut names: BTreeSet<_> = recorded.into_iter().collect_tree();
+        for listed in stored {
+            match listed.is_placeholder {
+                true => names.remove(&listed.save.name),
+                false => names.insert(listed.save.name),
+            };
+        }
         let known = names.iter().filter(|name| end.as_ref().is_none_or(|end| *name <= end));
         let items = known.filter_map(|name| name.strip_prefix(&prefix)).map(str::to_owned).collect();
         Ok(Page {
@@ -67,7 +73,7 @@ impl Workflows {
         let rows = |name: &str, record: &WorkflowRecord| {
             DeliveryRow::all(name, record, now).filter(|row| !stuck || row.is_stuck()).collect()
         };
-        let mut page = self.rows((None, after), workflow::after(now, OUTBOX_DUE_WITHIN), rows).await?;
+        let mut page = self.rows((None, after), workflow::after(self.latest_time(), OUTBOX_DUE_WITHIN), rows).await?;
         let open = page.items.iter_mut().filter(|row| !row.rejected);
         self.add_wake_errors(open.map(|row| (&*row.sender, &mut row.error)).collect()).await;
         Ok(page)
@@ -80,7 +86,8 @@ impl Workflows {
     ) -> Result<Page<TaskRow>, Refusal> {
         let now = self.now();
         let rows = |name: &str, record: &WorkflowRecord| TaskRow::all(name, record, now);
-        let mut page = self.rows((type_name, after), workflow::after(now, TASK_DUE_WITHIN), rows).await?;
+        let mut page =
+            self.rows((type_name, after), workflow::after(self.latest_time(), TASK_DUE_WITHIN), rows).await?;
         self.add_wake_errors(page.items.iter_mut().map(|row| (&*row.name, &mut row.error)).collect()).await;
         Ok(page)
     }

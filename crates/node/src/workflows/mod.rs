@@ -28,7 +28,10 @@ use odeon_sys::task::boxed;
 use odeon_transport::json_client::JsonClient;
 use parking_lot::Mutex;
 use std::{
-    sync::{Arc, atomic::AtomicU64},
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering},
+    },
     time::Duration,
 };
 use tokio::sync::OnceCell;
@@ -47,6 +50,8 @@ pub(crate) struct Workflows {
     watchlist: Arc<Mutex<Watchlist>>,
     /// The time of the oldest overdue entry of the due index, or the maximum.
     oldest_due: Arc<AtomicU64>,
+    /// The latest time that [`Self::latest_time`] has returned.
+    latest_time: Arc<AtomicU64>,
 }
 
 impl Workflows {
@@ -59,6 +64,7 @@ impl Workflows {
             client: Arc::default(),
             watchlist: Arc::default(),
             oldest_due: Arc::new(AtomicU64::new(UnixMillis::MAX)),
+            latest_time: Arc::default(),
             clock: Arc::new(Mutex::new(ClusterClock { offset: clock::own_offset(), is_checked: false })),
         }
     }
@@ -84,6 +90,12 @@ impl Workflows {
 
     fn now(&self) -> UnixMillis {
         clock::boot_millis().saturating_add_signed(self.clock().offset)
+    }
+
+    /// Returns the latest time that the cluster is known to have had. It is ahead of [`Self::now`] if the clocks were set back.
+    fn latest_time(&self) -> UnixMillis {
+        let time = self.now().max(self.states.last_saved().saturating_mul(1000));
+        self.latest_time.fetch_max(time, Ordering::Relaxed).max(time)
     }
 
     async fn client(&self) -> Result<&JsonClient, Failure> {

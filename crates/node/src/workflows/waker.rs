@@ -7,6 +7,8 @@
 //!   wake has failed, and those that have crashed just before their work was due. It also wakes the actors with active tasks
 //!   that are not running.
 //!
+//! After the clocks were set back, a third loop wakes the actors whose retries are now too far ahead.
+//!
 //! Each has its own limit of wakes in flight, so a backlog does not delay the reminders that become due meanwhile.
 
 use super::Workflows;
@@ -14,11 +16,14 @@ use odeon_cluster::{
     directory::NameState,
     tiers::belongs_to_its_name,
     workflow::{
-        DueEntry, MUST_RUN, UnixMillis, WorkflowRecord, WorkflowRequest, millis,
+        DueEntry, MUST_RUN, UnixMillis, WorkflowRecord, WorkflowRequest, after, millis, setback,
         wakes::{DuePage, WakeBackoff},
     },
 };
-use odeon_protocol::{Failure, Reason, limits::WORK_STUCK};
+use odeon_protocol::{
+    Failure, Reason,
+    limits::{CLOCK_SKEW_MAX, WORK_STUCK},
+};
 use odeon_sys::task::boxed;
 use std::{
     sync::{
@@ -41,7 +46,11 @@ const OVERDUE_AFTER: Duration = Duration::from_secs(2);
 pub(super) async fn run(workflows: &Workflows) {
     // The first loop has woken everything before this time.
     let woken_until = AtomicU64::new(0);
-    tokio::join!(wake_on_time(workflows, &woken_until), wake_overdue(workflows, &woken_until));
+    tokio::join!(
+        wake_on_time(workflows, &woken_until),
+        wake_overdue(workflows, &woken_until),
+        wake_after_setbacks(workflows)
+    );
 }
 
 fn is_on_duty(Workflows { convention, states, clock, .. }: &Workflows) -> bool {
@@ -122,6 +131,24 @@ async fn wake_overdue(workflows: &Workflows, woken_until: &AtomicU64) {
     }
 }
 
+async fn wake_after_setbacks(workflows: &Workflows) {
+    let mut wakes = Wakes::new(workflows);
+    // By how much the clock was behind the latest time when a pass last found nothing to do.
+    let mut covered = 0;
+    loop {
+        let now = workflows.now();
+        let latest = workflows.latest_time();
+        let setback = latest.saturating_sub(now);
+        covered = setback.min(covered);
+        if !is_on_duty(workflows) {
+            covered = 0;
+        } else if setback > after(covered, CLOCK_SKEW_MAX) && wakes.advance_retries(now, latest).await == Some(0) {
+            covered = setback;
+        }
+        sleep(OVERDUE_AFTER).await;
+    }
+}
+
 /// The wakes that one loop has in flight.
 struct Wakes<'a> {
     workflows: &'a Workflows,
@@ -136,6 +163,27 @@ impl<'a> Wakes<'a> {
     async fn read(&self, after: Option<DueEntry>, until: UnixMillis) -> Option<DuePage> {
         let page = self.workflows.states.due_page(after, until).await;
         page.inspect_err(|why| tracing::debug!(%why, "cannot read the due index")).ok()
+    }
+
+    /// Wakes the actors whose retries a later clock has set, and returns their number. Returns `None` if the store has failed.
+    async fn advance_retries(&mut self, now: UnixMillis, latest: UnixMillis) -> Option<u64> {
+        let until = after(latest, setback::RETRY_AHEAD_MAX + CLOCK_SKEW_MAX);
+        let mut position: DueEntry = (after(now, CLOCK_SKEW_MAX), "".into());
+        let mut count = 0;
+        loop {
+            let DuePage { entries, has_more, .. } = self.read(Some(position.clone()), until).await?;
+            for entry in entries {
+                let state = self.workflows.states.read(entry.1.clone()).await.ok()?.and_then(|save| save.state);
+                if state.and_then(|state| setback::due_at(&state.0, now)).is_some_and(|due| due <= now) {
+                    self.begin(entry.1.clone()).await;
+                    count += 1;
+                }
+                position = entry;
+            }
+            if !has_more {
+                return Some(count);
+            }
+        }
     }
 
     /// Waits for room, and begins to wake an actor.

@@ -574,11 +574,11 @@ fn an_old_certificate_is_renewed_and_an_expired_one_can_still_rejoin() {
     let mut two = Host::join("two", &one, &one.token(Role::Member)).expect("it joins");
     two.ready();
     let hour = Duration::from_secs(3600);
-    for age in [20 * hour, 72 * hour] {
+    for age in [20 * hour, 240 * hour] {
         let (config, dir) = age_certificate(two, &authority, age);
         two = Host::start_in(AgentConfig { join: Vec::new(), token: None, ..config }, dir).expect("it starts");
         two.ready();
         assert!(matches!(two.claim(&format!("test.type/{}", age.as_secs())), Answer::Granted { .. }));
-        eventually("a new certificate is kept", || certified_until(&two.dir) > SystemTime::now() + 20 * hour);
+        eventually("a new certificate is kept", || certified_until(&two.dir) > SystemTime::now() + 80 * hour);
     }
 }

@@ -7,7 +7,7 @@ use crate::{
         cell::Head,
         current,
         envelope::{AskPath, TellPath},
-        saves::{SavePoint, sends},
+        saves::SavePoint,
         scratch::panic_text,
         workflow::{self, Change, transaction},
     },
@@ -44,7 +44,7 @@ pub(crate) fn forward<M: Message>(head: &Head, to: &RawRef, message: M, (tell, a
         Some(_) => ask.envelope(message, handle, origin),
         None => tell.envelope(message, origin),
     };
-    match sends::push(to, envelope, true, None) {
+    match to.push_or_hold(envelope, true, None) {
         Ok(()) => {}
         Err(SendRefusal::Full(envelope, _)) => {
             head.system.give_back(to.address(), envelope, &Error::Full(to.to_string()))

@@ -83,6 +83,11 @@ pub(crate) fn leave_handler() -> CurrentGuard<'static> {
     CurrentGuard { before, borrowed: PhantomData }
 }
 
+/// Makes the code that follows belong to no actor and no system.
+pub(crate) fn leave_actor() -> CurrentGuard<'static> {
+    CurrentGuard { before: RUNNING.replace(NOTHING), borrowed: PhantomData }
+}
+
 /// Runs a serialization whose output is only inspected. Reply handles in the value stay responsible for their replies.
 pub(crate) fn looking<T>(write: impl FnOnce() -> T) -> T {
     let before = LOOKS.replace(true);
@@ -200,6 +205,12 @@ pub(crate) fn fenced(may_have_run: bool) -> Option<Error> {
 #[inline]
 pub(crate) fn is_named() -> bool {
     head().is_some_and(|head| head.identity.is_some())
+}
+
+/// Returns whether the running code is neither fenced nor durable. Only an actor with a global name can be either.
+#[inline(always)]
+pub(crate) fn may_send_at_once() -> bool {
+    head().is_none_or(|head| head.identity.is_none() || head.saves.is_none() && head.system.gate.is_open())
 }
 
 /// Returns whether an actor is running whose messages wait for its commits.

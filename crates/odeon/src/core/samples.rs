@@ -3,7 +3,10 @@
 //! Each version describes the data that it writes, and reports which of the other version's data it cannot read.
 
 use super::ActorType;
-use crate::shape::{Conversion, Shape, ShapeWriter};
+use crate::{
+    dynamic::JsonDirection,
+    shape::{Conversion, Shape, ShapeWriter},
+};
 use odeon_protocol::{
     api::{MessageDetail, TypeDetail},
     control::encode,
@@ -48,23 +51,32 @@ impl ActorType {
     /// Describes the type for operators.
     pub(crate) fn detail(&self) -> TypeDetail {
         let message = |entry: &super::HandlerEntry| {
-            let schema = entry.shape().into_json_schema();
+            let mut schema = entry.shape().into_json_schema();
+            let mut reply = entry.reply_shape().into_json_schema();
+            if let Some(kind) = entry.tell.dynamic {
+                kind.body.ty.insert_foreign_schemas(&mut schema, JsonDirection::Input);
+                kind.reply.ty.insert_foreign_schemas(&mut reply, JsonDirection::Output);
+            }
             MessageDetail {
                 name: entry.tell.name.to_owned(),
                 doc: doc_text(entry.doc),
                 internal: entry.is_internal,
                 example: example(&schema),
                 schema,
-                reply: entry.reply_shape().into_json_schema(),
+                reply,
             }
         };
         let mut messages: Vec<_> = self.handlers().map(message).collect();
         messages.sort_by(|one, other| one.name.cmp(&other.name));
+        let mut args = self.args_shape().into_json_schema();
+        if let Some(class) = &self.dynamic {
+            class.args.ty.insert_foreign_schemas(&mut args, JsonDirection::Input);
+        }
         TypeDetail {
             type_name: self.name.to_owned(),
             requires: self.options.requires.to_owned(),
             durable: self.durable.is_some(),
-            args: self.args_shape().into_json_schema(),
+            args,
             messages,
         }
     }
@@ -75,6 +87,7 @@ impl ActorType {
             type_ids: [entry.tell.type_id].into_iter().chain(entry.other_type_ids()).collect(),
             shape: entry.shape().into_described(),
             reply: entry.reply_shape().into_described(),
+            item: entry.reply_shape().into_stream_item(),
         };
         // The inputs of tasks are checked like messages, under their own type ids.
         let inputs = self.tasks.iter().map(|task| MessageDescription {
@@ -82,6 +95,7 @@ impl ActorType {
             type_ids: task.type_ids().collect(),
             shape: (task.shape)().into_described(),
             reply: ShapeWriter::written::<()>().into_described(),
+            item: None,
         });
         let mut messages: Vec<_> = self.handlers().map(message).chain(inputs).collect();
         messages.sort_by(|one, other| one.name.cmp(&other.name));
@@ -89,6 +103,7 @@ impl ActorType {
             name: self.name.to_owned(),
             aliases: self.aliases.iter().map(|alias| (*alias).to_owned()).collect(),
             args: self.args_shape().into_described(),
+            parameters: self.dynamic.as_ref().map(|class| class.parameters.clone()).unwrap_or_default(),
             state: self.durable.as_ref().map(|durable| durable.describe()),
             messages,
         }

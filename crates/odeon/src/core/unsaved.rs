@@ -2,7 +2,13 @@
 
 use super::{cell::Head, clock, saves::ActorSaves};
 use crate::{error::Error, system::SystemInner};
-use odeon_protocol::{Serial, activity::Discard, limits::MOVE_WAIT, state::UnsavedStates};
+use odeon_protocol::{
+    Serial,
+    activity::Discard,
+    limits::MOVE_WAIT,
+    planted::{self, Fault},
+    state::UnsavedStates,
+};
 use parking_lot::Mutex;
 use std::{
     collections::BTreeMap,
@@ -120,7 +126,7 @@ pub(crate) async fn check(system: &SystemInner, only: Option<Serial>) -> Vec<Uns
     for cell in cells {
         let Some(saves) = cell.head().saves.clone() else { continue };
         let (version, committed) = saves.versions();
-        if committed < version {
+        if committed < version && !planted::is(Fault::NoLastSave) {
             saves.urge();
             // This also sends the state that was captured before a slow handler.
             saves.resume(&cell);

@@ -2,8 +2,12 @@
 
 use super::scratch::panic_text;
 use crate::error::{Error, Result};
+use crate::{schema::Schema, shape::ShapeWriter};
 use bytes::{BufMut, BytesMut};
-use odeon_protocol::{Reason, frame::Codec};
+use odeon_protocol::{
+    Reason,
+    frame::{Codec, UnknownFields},
+};
 use postcard::{
     ser_flavors::{Flavor, Size},
     serialize_with_flavor,
@@ -64,7 +68,7 @@ pub(crate) fn write<T: Serialize + ?Sized>(codec: Codec, value: &T) -> Result<Ve
         Codec::Postcard => {
             postcard(value, Vec::with_capacity(SMALL)).map_err(|error| cannot::<T>("be serialized", &error))
         }
-        Codec::Json => serde_json::to_vec(value).map_err(|error| cannot::<T>("be serialized as JSON", &error)),
+        Codec::Json => crate::json::encode(value).map_err(|error| cannot::<T>("be serialized as JSON", &error)),
         Codec::Raw | Codec::Cbor => Err(cannot_write(type_name::<T>(), codec)),
     }
 }
@@ -177,13 +181,16 @@ pub(crate) fn read<T: DeserializeOwned>(codec: Codec, bytes: &[u8]) -> Result<T>
     caught(|| read_unguarded(codec, bytes))
 }
 
-/// Deserializes JSON, and fails if it has a field that the type does not know.
+/// Deserializes the JSON of a message.
 #[cold]
-pub(crate) fn read_strict_json<T: DeserializeOwned>(bytes: &[u8]) -> Result<T> {
-    caught_cold(&mut || match crate::json::decode_noting_unknown(bytes) {
-        Ok((value, None)) => Ok(value),
-        Ok((_, Some(field))) => Err(unknown_field(type_name::<T>(), &field)),
-        Err(error) => Err(cannot::<T>("be deserialized from JSON", &error)),
+pub(crate) fn read_json<T: Schema>(bytes: &[u8], rule: UnknownFields) -> Result<T> {
+    let unreadable = |why: &dyn Display| cannot::<T>("be deserialized from JSON", why);
+    caught_cold(&mut || {
+        let (value, unknown) = crate::json::decode_noting_unknown(bytes).map_err(|error| unreadable(&error))?;
+        let judge = |field: String| {
+            crate::json::judge_unknown(rule, (type_name::<T>(), &field), bytes, &ShapeWriter::written::<T>)
+        };
+        unknown.map_or(Ok(()), judge).map(|()| value).map_err(|why| unreadable(&why))
     })
 }
 
@@ -247,11 +254,6 @@ fn cannot_read(type_name: &str, codec: Codec) -> Error {
 #[cold]
 fn trailing_bytes(type_name: &str, count: usize) -> Error {
     codec_error(type_name, "be deserialized", &format_args!("unexpected trailing bytes ({count})"))
-}
-
-#[cold]
-fn unknown_field(type_name: &str, field: &str) -> Error {
-    codec_error(type_name, "be deserialized from JSON", &format_args!("unknown field `{field}`"))
 }
 
 #[cold]

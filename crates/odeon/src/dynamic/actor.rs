@@ -16,6 +16,7 @@ use crate::{
     supervision::{ChildExited, Returned},
     table::RawTable,
 };
+use odeon_protocol::FailureDetail;
 use std::{any::Any, future::poll_fn, panic::resume_unwind, pin::Pin, sync::Arc};
 
 /// One instance of a dynamic actor. The system's runner calls these methods, one at a time.
@@ -31,6 +32,11 @@ pub trait Instance: Send + Sync + 'static {
     /// Replaces the state, given the notes of each field. `upgrade` is the index of the earlier type that the bytes have, if they have one.
     fn load_state(&self, _bytes: &[u8], _notes: &[&[u8]], _upgrade: Option<usize>) -> Result<(), String> {
         Err("the actor has no state".to_owned())
+    }
+
+    /// Returns whether an object from a [`BlankFactory`](super::BlankFactory) has failed because it lacks what a start would set.
+    fn has_missed_its_start(&self) -> bool {
+        false
     }
 
     /// Returns the tables in the state.
@@ -138,7 +144,12 @@ impl DynamicActor {
         match completion {
             Ok(reply) => Ok((reply, handover)),
             Err(Failure::Error(text)) => Err(Error::other(text)),
-            Err(Failure::Traced(failure)) => Err(Error::other(failure)),
+            Err(Failure::Traced(mut failure)) => {
+                if transaction::undoes_everything(scope.actor.head()) {
+                    FailureDetail::mark_as_undone(&mut failure.text);
+                }
+                Err(Error::other(failure))
+            }
             Err(Failure::Invalid(text)) => Err(Error::Decode { text, may_have_run: false }),
             Err(Failure::NotFound) => Err(Error::NotFound),
             Err(Failure::Crash(text)) => resume_unwind(Box::new(text) as Box<dyn Any + Send>),

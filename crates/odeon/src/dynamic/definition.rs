@@ -9,11 +9,19 @@ use crate::{
     supervision::Options,
 };
 use odeon_cluster::requirement::Requirement;
-use odeon_protocol::{control::WireCodec, frame::Codec, rollout::KEY_REJECTED, shape::split_args};
+use odeon_protocol::{
+    control::WireCodec,
+    frame::{Codec, UnknownFields},
+    rollout::KEY_REJECTED,
+    shape::split_args,
+};
 use std::{fmt, sync::Arc};
 
 /// Creates an instance, which then gets [`Event::Start`](super::Event::Start).
 pub type Factory = Box<dyn Fn(ActorContext) -> Result<Arc<dyn Instance>, String> + Send + Sync>;
+
+/// Takes arguments as postcard and the JSON from which they were read, and runs the program's validation on them.
+pub type FinishArgs = Box<dyn Fn(Vec<u8>, &[u8]) -> Result<Vec<u8>, String> + Send + Sync>;
 
 /// The equivalent of a type with `#[actor]`.
 pub struct ActorDefinition {
@@ -25,6 +33,10 @@ pub struct ActorDefinition {
     pub options: Options,
     /// The type of its arguments.
     pub args: &'static ValueType,
+    /// The names of its constructor's parameters.
+    pub parameters: Vec<String>,
+    /// Finishes the arguments that were read from JSON.
+    pub finish_args: FinishArgs,
     /// Its handlers, for messages with distinct names.
     pub handlers: Vec<DynamicHandler>,
     /// Its durable tasks.
@@ -73,6 +85,8 @@ impl DynamicType {
 /// The part of an [`ActorType`] that only dynamic types have.
 pub(crate) struct DynamicClass {
     pub(crate) args: &'static ValueType,
+    pub(crate) parameters: Vec<String>,
+    pub(crate) finish_args: FinishArgs,
     pub(crate) factory: Factory,
 }
 
@@ -92,9 +106,21 @@ impl DynamicClass {
         kind.dynamic.as_ref().expect("a dynamic actor has a dynamic type")
     }
 
+    /// Converts a client's JSON to postcard.
+    pub(crate) fn convert_args(&self, json: &[u8]) -> Result<Vec<u8>> {
+        let bytes = self.args.read_json(json, UnknownFields::RefuseMisspelled)?;
+        (self.finish_args)(bytes, json).map_err(|text| Error::Decode { text, may_have_run: false })
+    }
+
     pub(crate) fn read_args(&self, type_name: &str, codec: WireCodec, args: &[u8]) -> Result<Value> {
         let bytes = match codec {
-            WireCodec::Json => return Ok(Value::FromJson(self.args, self.args.read_json(args, false)?, args.into())),
+            WireCodec::Json => {
+                return Ok(Value::FromJson(
+                    self.args,
+                    self.args.read_stored_json(args, UnknownFields::Ignore)?,
+                    args.into(),
+                ));
+            }
             WireCodec::Key => self.read_key(&String::from_utf8_lossy(args)).map_err(|why| {
                 Error::StartFailed(format!("{type_name}/{}: {KEY_REJECTED}: {why}", String::from_utf8_lossy(args)))
             })?,
@@ -119,7 +145,7 @@ impl DynamicClass {
         };
         // Another spelling of the same value would name a different actor.
         let is_canonical = |bytes: &Vec<u8>| self.args.write_json(bytes).is_ok_and(|again| again == json.as_bytes());
-        let bytes = self.args.read_json(json.as_bytes(), true).ok().filter(is_canonical);
+        let bytes = self.args.read_json(json.as_bytes(), UnknownFields::Refuse).ok().filter(is_canonical);
         let bytes = bytes.ok_or_else(|| KeyError::Invalid { key: key.to_owned(), type_name: self.args.name })?;
         // These types are stored as the text that was read, so the test above accepts every spelling.
         if let Type::Parsed(format) = self.args.ty

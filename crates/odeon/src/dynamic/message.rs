@@ -13,12 +13,13 @@ use crate::{
 };
 use odeon_protocol::{
     Address,
+    frame::UnknownFields,
     hash::fnv1a,
     shape::NamedShape,
     workflow::{SentMessage, StoredMessage, StoredValue},
 };
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
-use std::{fmt, ops::Deref, ptr, sync::OnceLock};
+use std::{borrow::Cow, fmt, ops::Deref, ptr, sync::OnceLock};
 
 /// The equivalent of a type with `#[message]`.
 #[derive(Debug)]
@@ -91,10 +92,18 @@ impl fmt::Debug for MessageType {
 pub struct DynamicMessage {
     /// Its type.
     pub kind: &'static MessageType,
-    /// Its fields as postcard.
+    /// Its fields as postcard. Use [`Self::fields`] if it may have `json`.
     pub bytes: Vec<u8>,
     /// The client's JSON, if the message still has to be validated.
-    pub json: Option<Box<[u8]>>,
+    pub json: Option<Box<ClientJson>>,
+}
+
+/// A message as a client has sent it.
+#[derive(Debug)]
+pub struct ClientJson {
+    /// The JSON.
+    pub text: Vec<u8>,
+    pub(crate) unknown_fields: UnknownFields,
 }
 
 impl DynamicMessage {
@@ -102,6 +111,14 @@ impl DynamicMessage {
     #[must_use]
     pub const fn new(kind: &'static MessageType, bytes: Vec<u8>) -> Self {
         Self { kind, bytes, json: None }
+    }
+
+    /// Returns its fields as postcard. Foreign JSON is read only now, because that must not occupy the thread of a link.
+    pub fn fields(&self) -> Result<Cow<'_, [u8]>, Error> {
+        match self.json.as_ref().filter(|_| self.kind.body.has_foreign_json) {
+            Some(json) => self.kind.body.read_json(&json.text, json.unknown_fields).map(Cow::Owned),
+            None => Ok(Cow::Borrowed(&self.bytes)),
+        }
     }
 
     /// Returns the form in which a reminder, a delivery or a keyed ask carries it.
@@ -115,7 +132,7 @@ impl DynamicMessage {
 
 impl Serialize for DynamicMessage {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        serialize_all(&self.kind.body.ty, &self.bytes, to)
+        serialize_all(&self.kind.body.ty, &self.fields().map_err(|why| serde::ser::Error::custom(why.text()))?, to)
     }
 }
 

@@ -54,11 +54,12 @@ pub use attempt::{DynamicAttempt, DynamicTask};
 pub use context::{ActorContext, DynamicPipe};
 pub use deferred::DeferredReply;
 pub(crate) use definition::DynamicClass;
-pub use definition::{ActorDefinition, DynamicHandler, DynamicType, Factory};
-pub use message::{DynamicMessage, MessageDefinition, MessageType, ReturnedMessage};
+pub use definition::{ActorDefinition, DynamicHandler, DynamicType, Factory, FinishArgs};
+pub use message::{ClientJson, DynamicMessage, MessageDefinition, MessageType, ReturnedMessage};
 pub use odeon_cluster::workflow::tasks::{AttemptError, ErrorKind};
 pub use odeon_protocol::{
     fast_hash::FastHash,
+    frame::UnknownFields,
     limits::BODY_BYTES_MAX,
     shape::{Plain, Postcard, TextFormat},
 };
@@ -66,8 +67,8 @@ pub use receiver::Receiver;
 pub use reference::{AskOptions, Reference, TroupeMembers};
 pub use scope::{Blocked, Scope, TaskGuard};
 pub(crate) use scope::{as_handler, sender_role};
-pub use state::{FieldValue, StateDefinition};
+pub use state::{BlankFactory, FieldValue, StateDefinition};
 pub use system::{CreateOptions, DynamicSystem};
 pub use table::TableType;
 pub use traceback::TracedFailure;
-pub use value::{Field, Fields, Type, Value, ValueType, put};
+pub use value::{DefaultFactory, Field, Fields, ForeignJson, JsonDirection, JsonForm, Type, Value, ValueType, put};

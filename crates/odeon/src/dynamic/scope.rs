@@ -226,11 +226,15 @@ impl Scope {
         head.identity.as_ref().map(|_| head.system.gate.enter(Waker::noop()).ok_or(Blocked::Paused)).transpose()
     }
 
-    /// Does the same as [`Self::step`], and warns if the code blocks the event loop, which the monitor cannot see here.
+    /// Does the same as [`Self::step`], and counts the time as the actor's work. Warns if the code blocks the event loop, which the
+    /// monitor cannot see here.
     pub fn step_on_loop<T>(&self, code: impl FnOnce() -> T) -> Result<T, Blocked> {
-        let (began, head) = (clock::coarse(), self.actor.head());
+        let began = clock::fine();
+        let head = self.actor.head();
         let result = self.step(code);
-        if clock::coarse() - began > clock::nanos(HANDLER_BLOCKS) {
+        let nanos = clock::fine().saturating_sub(began);
+        head.system.activity.resumed(head, nanos);
+        if nanos > clock::nanos(HANDLER_BLOCKS) {
             let handler = self.turn().and_then(|turn| turn.message).map_or("a task or hook", |message| message.name);
             head.system.scheduler.blocking_seen.fetch_add(1, Ordering::Relaxed);
             head.system.scheduler.warn_of_blocked_loop(&head.label(), handler);

@@ -2,13 +2,13 @@
 
 use super::{DynamicActor, DynamicSystem, DynamicType, Instance, ValueType};
 use crate::{
-    error::Result,
+    error::{Error, Result},
     shape::ShapeWriter,
-    state::{ErasedDurable, LoadError, Loading, SavedField, StateAccess, StateLayout, actor_ref, unreadable},
+    state::{ErasedDurable, LoadError, Loading, SavedField, StateAccess, StateLayout, TryLoad, actor_ref, unreadable},
     system::SavedStates,
     table::RawTable,
 };
-use odeon_protocol::shape::{StateSchema, append_field, notes_field};
+use odeon_protocol::shape::{HiddenFields, StateSchema, append_field, notes_field};
 use std::{any::Any, collections::BTreeMap, sync::Arc, time::Duration};
 
 /// The equivalent of a [`Durable`](crate::Durable).
@@ -25,6 +25,24 @@ pub struct StateDefinition {
     pub expire: Option<Duration>,
     /// Whether the actor has fields besides its state, which a move would reset.
     pub has_unsaved_fields: bool,
+    pub blank: &'static dyn BlankFactory,
+}
+
+/// Makes objects that have the defaults of an actor's class and never run. A review loads states into them.
+pub trait BlankFactory: std::fmt::Debug + Send + Sync {
+    /// Makes one object.
+    fn make(&'static self) -> Result<Arc<dyn Instance>, String>;
+}
+
+fn try_load(blank: &'static dyn BlankFactory) -> TryLoad {
+    Box::new(|durable, state| {
+        let instance = blank.make().map_err(Error::other)?;
+        let mut actor = DynamicActor::view(instance.clone());
+        match durable.read(&mut actor, state).and_then(|carried| durable.write(&actor, &carried)) {
+            Err(_) if instance.has_missed_its_start() => Ok(None),
+            written => written.map(Some),
+        }
+    })
 }
 
 impl StateDefinition {
@@ -32,6 +50,7 @@ impl StateDefinition {
         let fields = |ty: &ValueType| StateSchema::fields_of(ty.parsed_shape());
         let access = DynamicState { ty: self.state, layout: StateLayout::new(fields(self.state)) };
         let mut durable = ErasedDurable::new(Box::new(access), fields(self.state), self.has_unsaved_fields);
+        durable.try_load = Some(try_load(self.blank));
         let policy = &mut durable.policy;
         (policy.always, policy.idle, policy.expire) = (self.always, self.idle, self.expire);
         policy.transactional = self.transactional;
@@ -128,6 +147,19 @@ impl StateAccess for DynamicState {
 
     fn shown_defaults(&self) -> BTreeMap<String, String> {
         self.ty.shown_defaults()
+    }
+
+    fn computed_in_rows(&self) -> Vec<String> {
+        let fields = self.ty.ty.nested_fields().into_iter();
+        fields
+            .filter(|nested| nested.is_in_row && nested.field.is_default_computed && !nested.field.is_hidden)
+            .map(|nested| nested.path)
+            .collect()
+    }
+
+    fn hidden_fields(&self) -> HiddenFields {
+        let fields = self.ty.ty.nested_fields().into_iter();
+        HiddenFields(fields.filter(|nested| nested.field.is_hidden).map(|nested| nested.stored_path).collect())
     }
 
     fn type_name(&self) -> &'static str {

@@ -54,6 +54,8 @@ async fn with_echo(test: impl AsyncFnOnce(&DynamicSystem, Reference, &Echo)) {
     let (bell, echo) = (Arc::<Bell>::default(), Arc::<Echo>::default());
     let (system, instance) = (DynamicSystem::local(Waker::from(bell.clone())), echo.clone());
     let definition = ActorDefinition {
+        parameters: Vec::new(),
+        finish_args: Box::new(|args, _| Ok(args)),
         name: "test.echo",
         former_names: Vec::new(),
         options: Options::default(),

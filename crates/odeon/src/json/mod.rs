@@ -1,5 +1,6 @@
 //! JSON support: free-form data inside messages, and messages that arrive as JSON from the command line or over HTTP.
 
+mod floats;
 pub(crate) mod newest_names;
 pub(crate) mod renaming;
 
@@ -9,6 +10,7 @@ use crate::{
     shape::ShapeWriter,
 };
 use odeon_protocol::{
+    frame::UnknownFields,
     limits::JSON_DEPTH_MAX,
     nesting::{self, TooDeep},
 };
@@ -165,9 +167,31 @@ fn parse<'de>(body: &'de [u8], read: &mut ReadValue<'_, 'de>) -> serde_json::Res
     Ok(unknown.or_else(newest_names::take_unknown))
 }
 
+/// Applies the rule for JSON that was read although it has the unknown `field`. `shape` returns the reader's type.
+#[cold]
+pub(crate) fn judge_unknown(
+    rule: UnknownFields,
+    (type_name, field): (&str, &str),
+    json: &[u8],
+    shape: &dyn Fn() -> ShapeWriter,
+) -> Result<(), String> {
+    match rule {
+        UnknownFields::Refuse => Err(format!("unknown field `{field}`")),
+        UnknownFields::RefuseMisspelled => {
+            shape().into_misspelling(json).map_or(Ok(()), Err).inspect(|()| warn_of_unknown(type_name, field))
+        }
+        UnknownFields::Ignore => Ok(()),
+    }
+}
+
+/// Serializes a value as JSON.
+pub(crate) fn encode<T: Serialize + ?Sized>(value: &T) -> serde_json::Result<Vec<u8>> {
+    serde_json::to_vec(&floats::KeepFloats(value))
+}
+
 /// Logs at most one warning in ten seconds for each thread, because a client usually repeats its mistake in every request.
 #[cold]
-pub(crate) fn warn_of_unknown(type_name: &str, field: &str) {
+fn warn_of_unknown(type_name: &str, field: &str) {
     const PAUSE_NANOS: u64 = 10_000_000_000;
     thread_local! {
         static QUIET_UNTIL: Cell<u64> = const { Cell::new(0) };
@@ -187,6 +211,7 @@ pub(crate) fn warn_of_unknown(type_name: &str, field: &str) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::shape::WrittenAs;
     use serde_json::json;
 
     #[derive(Debug, PartialEq, Deserialize)]
@@ -228,6 +253,32 @@ mod tests {
         let unknown = |body: &str| decode_noting_unknown::<Renamed>(body.as_bytes()).unwrap().1;
         assert_eq!(unknown(r#"{"old": {"typo": 1}}"#).as_deref(), Some("old.typo"));
         assert_eq!(unknown(r#"{"old": {"typo": 1}, "new": {}}"#), None);
+    }
+
+    #[test]
+    fn an_unknown_field_is_refused_if_its_object_also_omits_one() {
+        #[crate::data]
+        #[serde(rename_all = "camelCase")]
+        struct Line {
+            #[data(was = "item")]
+            item_name: String,
+            #[serde(default)]
+            piece_count: u32,
+        }
+        let read = |rule, line: &str| {
+            let written = WrittenAs { unknown_fields: rule, ..WrittenAs::own(odeon_protocol::frame::Codec::Json) };
+            written.read::<Vec<Option<Line>>>(format!("[null, {line}]").as_bytes()).is_ok()
+        };
+        for (line, expected) in [
+            (r#"{"itemName": "a"}"#, [true, true, true]),
+            (r#"{"itemName": "a", "qty": 12}"#, [false, false, true]),
+            (r#"{"itemName": "a", "piece_count": 12}"#, [false, false, true]),
+            (r#"{"itemName": "a", "pieceCount": 12, "extra": 1}"#, [true, false, true]),
+            (r#"{"item": "a", "pieceCount": 12, "extra": 1}"#, [true, false, true]),
+        ] {
+            let rules = [UnknownFields::RefuseMisspelled, UnknownFields::Refuse, UnknownFields::Ignore];
+            assert_eq!(rules.map(|rule| read(rule, line)), expected, "{line}");
+        }
     }
 
     #[test]

@@ -6,12 +6,12 @@ use super::Link;
 use crate::{
     core::{
         activity::{inspect, stuck::BusyActors},
-        grace, unsaved,
+        current, grace, unsaved,
     },
     system::SystemInner,
 };
 use odeon_protocol::{
-    activity::{Activity, WorkerQuery},
+    activity::{Activity, JsonArgs, WorkerQuery},
     control::ToAgent,
     erase::boxed,
 };
@@ -114,7 +114,7 @@ impl Link {
         }));
     }
 
-    fn look_up(&self, system: &SystemInner, query: WorkerQuery) -> Value {
+    fn look_up(&self, system: &Arc<SystemInner>, query: WorkerQuery) -> Value {
         match query {
             WorkerQuery::Inspect(serial) => {
                 let own = system.registry.get(serial).map(|cell| {
@@ -138,6 +138,14 @@ impl Link {
             WorkerQuery::PredecessorStopped => {
                 system.predecessor_stopped.notify_waiters();
                 Value::Null
+            }
+            WorkerQuery::ConvertArgs(JsonArgs { type_name, json }) => {
+                let _here = current::enter_system(system);
+                json!(
+                    system
+                        .kind(&type_name)
+                        .map(|kind| kind.convert_args(json.as_bytes()).map_err(|error| error.text()))
+                )
             }
             WorkerQuery::Types(name) => {
                 let kinds =

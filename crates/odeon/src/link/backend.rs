@@ -25,6 +25,7 @@ use odeon_protocol::{
     shape::strip_shape,
     state::{SaveId, StateBytes, StateSave, unhex},
     table::{PageReply, PageRequest},
+    workflow::is_placeholder,
 };
 use serde::de::DeserializeOwned;
 use std::{
@@ -280,7 +281,8 @@ impl States for LinkBackend {
             let listed = |stored: &StoredState| {
                 let key = stored.name.strip_prefix(&prefix).filter(|_| stored.type_name == type_name)?;
                 let state = stored.state.as_deref().and_then(unhex).ok_or_else(unexpected_response);
-                Some(state.map(|state| (key.to_owned(), state.into())))
+                let has_actor = !state.as_ref().is_ok_and(|state| is_placeholder(state));
+                has_actor.then(|| state.map(|state| (key.to_owned(), state.into())))
             };
             let next = next.filter(|next| *next < prefix || next.starts_with(&prefix));
             Ok(Page { next, ..Page::whole(states.iter().filter_map(listed).collect()) })
@@ -464,6 +466,9 @@ mod tests {
     #[message(reply = u32)]
     struct Relay;
 
+    #[message]
+    struct Number(u32);
+
     #[derive(Default)]
     struct Named;
 
@@ -486,6 +491,8 @@ mod tests {
         }
 
         async fn note(&mut self, _: Note, _: &mut Context<Self>) {}
+
+        fn number(&mut self, _: Number) {}
 
         async fn double(&mut self, message: Double) -> u32 {
             2 * message.number
@@ -549,6 +556,28 @@ mod tests {
         let left = sent(&process, Kind::Tell);
         let starts: Vec<_> = left.iter().map(|frame| (frame.to_name(), frame.header.has(flags::STARTS))).collect();
         assert_eq!(starts, [(Some("test.named/key"), true), (Some("test.named/key"), false)]);
+    }
+
+    #[tokio::test]
+    async fn forwarded_messages_do_not_overtake_the_unhandled_ones_of_a_stopping_actor() {
+        for _ in 0..20 {
+            let (process, _) = with_named();
+            let named = process.system().named::<Named>("key");
+            let forward = |number| {
+                let envelope = Envelope::tell::<Named, _>(Number(number), MessageOrigin::of(None, true));
+                assert!(named.raw().push(envelope, true, None).is_ok());
+            };
+            named.try_tell(Rest).unwrap();
+            process.run();
+            (0..1000).for_each(forward);
+            sleep(Duration::from_millis(5)).await;
+            std::thread::scope(|scope| {
+                scope.spawn(|| (1000..2000).for_each(forward));
+                process.run();
+            });
+            let numbers = sent(&process, Kind::Tell).into_iter().map(|frame| postcard::from_bytes(&frame.body()));
+            assert!(numbers.map(Result::<u32, _>::unwrap).eq(0..2000));
+        }
     }
 
     /// The next instance replies to the ask. An HTTP client cannot read another codec, and does not wait beyond its original deadline.

@@ -197,7 +197,7 @@ impl Link {
         }
     }
 
-    fn on_system_control(&self, system: &SystemInner, message: FromAgent) {
+    fn on_system_control(self: &Arc<Self>, system: &SystemInner, message: FromAgent) {
         match message {
             FromAgent::DeadLettersWanted { wanted } => system.letters.want(wanted),
             FromAgent::DeadLetter(letter) => system.letters.hear(&letter),
@@ -210,6 +210,14 @@ impl Link {
             FromAgent::Compare { request, samples } => {
                 let unfit = samples.iter().find_map(|sample| system.kind(&sample.type_name)?.unfit(sample));
                 self.say(&ToAgent::Compared { request, unfit });
+            }
+            FromAgent::TryStates { request, type_name, states } => {
+                let link = self.clone();
+                let kind = system.kind(&type_name);
+                drop(system.tokio.spawn_blocking(move || {
+                    let trials = kind.and_then(ActorType::state).map(|state| state.try_states(&states));
+                    link.say(&ToAgent::TriedStates { request, trials: trials.unwrap_or_default() });
+                }));
             }
             FromAgent::Reloaded { serial, state } => {
                 if let Some(cell) = system.registry.get(serial) {
@@ -271,7 +279,11 @@ impl Link {
             woken.into_iter().for_each(Waker::wake);
         }
         let (serial, name, epoch) = (start.serial, start.global_name.clone(), start.epoch);
+        let is_unobserved = name.is_none() && start.parent == Direct::NONE;
         let Err(error) = start_placed(&system, start, spare_epochs) else { return };
+        if is_unobserved {
+            tracing::warn!(%error, "an anonymous actor could not be created");
+        }
         if let Some(name) = &name {
             let mut names = self.names.write();
             names.ending(name, serial);

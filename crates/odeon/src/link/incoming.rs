@@ -28,7 +28,7 @@ use crate::{
 use bytes::BytesMut;
 use odeon_protocol::{
     Address, Direct, Reason,
-    frame::{Codec, Extension, Frame, Header, Kind, flags},
+    frame::{Codec, Extension, Frame, Header, Kind, UnknownFields, flags},
     planted::{self, Fault},
     ring::Ring,
 };
@@ -262,7 +262,7 @@ impl Arrival<'_> {
         let mut written = self.link.shapes.written_as(header, entry.tell.fingerprint);
         written.codec = codec_of(header);
         if header.type_id == 0 {
-            written.is_strict = frame.extensions().flatten().any(|extension| extension == Extension::Strict);
+            written.unknown_fields = UnknownFields::of(frame.extensions().flatten());
         }
         match entry.read(&written, frame.body_slice(), origin, handle) {
             Ok(mut envelope) => {

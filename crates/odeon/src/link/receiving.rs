@@ -22,6 +22,7 @@ use odeon_protocol::{
     frame::{Class, Codec, Extension, Frame, Header, Kind, flags},
     limits::BODY_BYTES_MAX,
 };
+use parking_lot::Mutex;
 use std::{
     collections::{HashMap, hash_map::Entry},
     sync::{
@@ -73,6 +74,8 @@ pub(super) struct Receiving {
     flows: SpinLock<Flows>,
     /// Flows that have something to report.
     dirty: SpinLock<Vec<Arc<Incoming>>>,
+    /// Held while the flows that were taken from `dirty` send their reports.
+    reporting: Mutex<()>,
     /// Asks that this process still has to reply to.
     asked: SpinLock<HashMap<AskerKey, AskOrigin, FastHash>>,
 }
@@ -185,8 +188,9 @@ impl Receiving {
         !self.dirty.lock().is_empty()
     }
 
-    /// Sends all pending reports.
+    /// Sends all pending reports. It also waits for those that another thread has taken, because the caller may close the link next.
     pub(super) fn report(&self) {
+        let _reporting = self.reporting.lock();
         let dirty = std::mem::take(&mut *self.dirty.lock());
         dirty.into_iter().for_each(|flow| flow.report());
     }
@@ -403,7 +407,7 @@ fn written(body: &ReturnedBody, codec: Codec) -> (u64, u64, Codec, Vec<u8>) {
             if let Some(json) =
                 envelope.get::<crate::dynamic::DynamicMessage>().and_then(|message| message.json.as_ref())
             {
-                return (table.type_id, 0, Codec::Json, json.to_vec());
+                return (table.type_id, 0, Codec::Json, json.text.clone());
             }
             let fingerprint = if codec == Codec::Json { 0 } else { table.fingerprint };
             match envelope.body(codec) {

@@ -108,7 +108,8 @@ impl Link {
             if let Err(error) = self.check() {
                 return SendOutcome::Refused(error, envelope);
             }
-            let (target, now, starts) = match self.way(system, (envelope.origin.local(), to), force, waker) {
+            let (target, now, starts) = match self.way(system, (envelope.origin.local(), to), (force, left_over), waker)
+            {
                 SendWay::Out { target, now, starts } => (target, now, starts),
                 SendWay::Wait => return SendOutcome::Full(envelope),
                 SendWay::Here(serial) => return deliver_here(system, serial, to, envelope),
@@ -176,7 +177,7 @@ impl Link {
         &self,
         system: &Arc<SystemInner>,
         (from, to): (Option<Serial>, &Address),
-        force: bool,
+        (force, left_over): (bool, bool),
         waker: Option<&Waker>,
     ) -> SendWay {
         match to {
@@ -193,6 +194,10 @@ impl Link {
             },
             Address::Named { name, starts, .. } => {
                 let found = self.names.read().look_up(name);
+                if force && !left_over && matches!(found, Lookup::Ending) {
+                    // This sender cannot be suspended, so its thread waits until the unhandled messages have been sent back (NA-2).
+                    drop(self.leaving.lock());
+                }
                 match found {
                     Lookup::Out(now) => SendWay::Out { target: FlowTarget::Name(name.clone()), now, starts: *starts },
                     // Route it through the agent, so that it stays behind this sender's earlier messages that are buffered there.

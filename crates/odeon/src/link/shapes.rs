@@ -106,7 +106,7 @@ impl LinkShapes {
         let mut known = self.known.write();
         if !matches!(known.get(&fingerprint), Some(KnownShape::Known(_))) {
             let missing = KnownShape::Missing { until: clock::coarse() + clock::nanos(RETRY_DELAY) };
-            let shape = shape.and_then(Shape::read).map(|shape| Arc::new(WrittenShape::new(shape)));
+            let shape = shape.and_then(Shape::read).map(|shape| Arc::new(WrittenShape::sent(shape)));
             known.insert(fingerprint, shape.map_or(missing, KnownShape::Known));
         }
     }

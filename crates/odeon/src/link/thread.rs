@@ -168,12 +168,14 @@ async fn serve(link: Arc<Link>, socket: Socket, is_worker: bool) {
     let why = tokio::select! {
         end = &mut reading => said(end),
         () = link.broken.notified() => CLOSED.to_owned(),
-        _ = &mut writing => {
+        written = &mut writing => {
             // The link was closed from this side or is no longer writable. Still read what the agent has already sent.
             link.mark_lost(CLOSED);
-            match timeout(FAREWELL, reading).await {
-                Ok(end) => said(end),
-                Err(_) => CLOSED.to_owned(),
+            match (written, timeout(FAREWELL, reading).await) {
+                // The agent closes its side in turn, which would hide the cause.
+                (Ok(Err(error)), _) if error.kind() != io::ErrorKind::BrokenPipe => broke(error),
+                (_, Ok(end)) => said(end),
+                (_, Err(_)) => CLOSED.to_owned(),
             }
         }
     };

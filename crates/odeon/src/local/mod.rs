@@ -328,7 +328,11 @@ impl Names for LocalSystem {
     }
 
     fn forget(&self, name: Arc<str>) -> BoxFuture<'static, Result<bool, Refusal>> {
-        self.names.forget(name)
+        let me = self.me.upgrade();
+        Box::pin(async move {
+            let me = me.ok_or_else(|| Refusal::new(Reason::Unreachable, "the system has stopped"))?;
+            me.forget_named(name).await
+        })
     }
 
     fn delete(&self, name: Arc<str>) -> BoxFuture<'static, Result<bool, Refusal>> {
@@ -440,10 +444,11 @@ impl States for LocalSystem {
     fn reactivate(&self, _: Serial, _: SaveId) {}
 
     fn keep_states_in(&self, folder: &Path) -> Result {
-        self.names.continue_after(self.states.keep_in(folder)?);
+        self.names.continue_after(self.states.keep_in(folder, self.system().map_or(0, |system| system.clock.now()))?);
         let system = self.system()?;
         if system.types_are_listed.load(std::sync::atomic::Ordering::Relaxed) {
             self.states.warn_of_missing_types(&system.kinds());
+            self.reviews.list_types(&system.kinds());
         }
         for kind in system.kinds() {
             self.reviews.check_type(&self.states, kind).inspect_err(|_| self.states.close())?;

@@ -251,7 +251,7 @@ impl LocalNames {
             let closed = table.closed;
             let Some(found) = table.names.get_mut(name) else {
                 // An actor that has a state is dormant, even if it has never run in this program (N-3).
-                if !(starts || self.states.contains(name)) {
+                if !(starts || self.states.contains(name) && !self.states.has_placeholder(name)) {
                     return SendOutcome::Refused(no_holder(name), envelope);
                 }
                 if closed {
@@ -379,6 +379,11 @@ impl LocalNames {
             LocalNameState::Starting => found.ending = Some(kill),
             LocalNameState::Dormant => {}
         }
+    }
+
+    /// Returns whether an actor holds a name, or is starting under it.
+    pub(super) fn is_held(&self, name: &str) -> bool {
+        self.table.lock().names.get(name).is_some_and(|found| !matches!(found.state, LocalNameState::Dormant))
     }
 
     /// Frees a dormant name and removes its state (N-3). Returns whether the name is free now.

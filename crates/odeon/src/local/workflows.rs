@@ -2,7 +2,7 @@
 
 use super::LocalSystem;
 use crate::{
-    backend::{Names, SendOutcome},
+    backend::SendOutcome,
     core::{
         MessageOrigin, ReplyHandle, clock,
         envelope::AskPath,
@@ -19,8 +19,9 @@ use crate::{
 use odeon_protocol::{
     Address, Direct,
     api::Page,
+    control::Refusal,
     limits::{DELETE_WAIT, KEYS_PAGE_ENTRIES},
-    workflow::{WorkflowRecord, WorkflowRequest},
+    workflow::{WorkflowRecord, WorkflowRequest, may_have_work, refusal_to_forget},
 };
 use std::{ops::Bound, sync::Arc, task::Waker, time::Duration};
 
@@ -59,7 +60,8 @@ impl LocalSystem {
         let facts = AskFacts { asker: Direct::NONE, deadline: clock::NEVER, chain: None, message: Builtin::NAME };
         let asker = ReplyHandle::new(SlotOf::<Builtin>::new(facts, false, Waker::noop().clone()));
         let envelope = AskPath::to_any().envelope(Builtin(WorkflowRequest::Wake), asker, MessageOrigin::NOBODY);
-        let outcome = self.names.send(system, (name, false), (envelope, true), None);
+        let starts = self.states.has_placeholder(name);
+        let outcome = self.names.send(system, (name, starts), (envelope, true), None);
         // An actor without a state was deleted after it became due.
         if let SendOutcome::Refused(error, _) = outcome
             && self.states.contains(name)
@@ -85,9 +87,20 @@ impl LocalSystem {
         names.sort_unstable();
         names.dedup();
         let of_type = names.iter().take(KEYS_PAGE_ENTRIES).map_while(|name| name.strip_prefix(&prefix));
-        let items: Vec<String> = of_type.map(str::to_owned).collect();
+        let mut items: Vec<String> = of_type.map(str::to_owned).collect();
         let next = items.get(KEYS_PAGE_ENTRIES - 1).map(|last| format!("{prefix}{last}"));
+        items.retain(|key| !self.states.has_placeholder(&format!("{prefix}{key}")));
         Page { next, ..Page::whole(items) }
+    }
+
+    /// Frees a dormant name and removes its state. It refuses to discard deliveries and tasks.
+    pub(super) async fn forget_named(&self, name: Arc<str>) -> Result<bool, Refusal> {
+        // A damaged file stays removable, because nothing else can remove it while the program runs.
+        let state = self.states.read(name.clone()).await.ok().flatten();
+        if state.is_some_and(|state| may_have_work(&state.0)) {
+            return if self.names.is_held(&name) { Ok(false) } else { Err(refusal_to_forget(&name)) };
+        }
+        self.names.forget(name).await
     }
 
     pub(super) async fn delete_named(&self, name: Arc<str>) -> Result<bool> {
@@ -103,7 +116,7 @@ impl LocalSystem {
         }
         // A dormant actor is woken only if it has deliveries or tasks to finish.
         let record = state.and_then(|state| WorkflowRecord::of_state(&state.0).ok().flatten());
-        if record.is_none_or(|record| !record.has_unfinished_work()) && self.forget(name.clone()).await? {
+        if record.is_none_or(|record| !record.has_unfinished_work()) && self.names.forget(name.clone()).await? {
             return Ok(true);
         }
         let (to, until) =

@@ -9,6 +9,7 @@ use crate::{
         current,
         envelope::MessageTable,
         reply::AskFacts,
+        saves::sends,
     },
     error::{Error, Result},
     message::Message,
@@ -209,6 +210,27 @@ impl RawRef {
             waker.wake_by_ref();
             return Err(SendRefusal::Full(envelope, None));
         }
+        self.push_past_gate(envelope, force, waiting)
+    }
+
+    /// Does the same as [`Self::push`] for a tell or a forwarded message, which may have to wait for its sender's commit.
+    pub(crate) fn push_or_hold(
+        &self,
+        envelope: Envelope,
+        is_forwarded: bool,
+        waiting: Option<WaitKey<'_>>,
+    ) -> Result<(), SendRefusal> {
+        if current::may_send_at_once() {
+            return self.push_past_gate(envelope, is_forwarded, waiting);
+        }
+        match current::holds_sends() {
+            true => sends::push_held(self, envelope, is_forwarded, waiting),
+            false => self.push(envelope, is_forwarded, waiting),
+        }
+    }
+
+    #[inline(always)]
+    fn push_past_gate(&self, envelope: Envelope, force: bool, waiting: Option<WaitKey<'_>>) -> Result<(), SendRefusal> {
         match &self.target {
             RawTarget::Cell(cell) => push_cell(cell, envelope, force, waiting).or_else(|kept| match kept {
                 PushFailure::Kept(kept) => Err(kept),
@@ -218,7 +240,10 @@ impl RawRef {
                     send(&cell.head().system, &address, envelope, force, None)
                 }
             }),
-            RawTarget::Far(far) => far.push(envelope, force, waiting),
+            RawTarget::Far(far) => match far.address.name() {
+                Some(name) => far.push_to_name(name, envelope, force, waiting),
+                None => send(&far.system, &far.address, envelope, force, waiting.map(|(_, waker)| waker)),
+            },
             RawTarget::Unbound(address) => {
                 let text =
                     format!("{address} was deserialized outside a system. Bind it with `system.bind(&reference)`");
@@ -310,12 +335,18 @@ impl Far {
         self.system.backend().local(name, None).filter(|found| found.for_all).map(|found| found.cell)
     }
 
-    fn push(&self, mut envelope: Envelope, force: bool, waiting: Option<WaitKey<'_>>) -> Result<(), SendRefusal> {
+    #[inline(never)]
+    fn push_to_name(
+        &self,
+        name: &Arc<str>,
+        mut envelope: Envelope,
+        force: bool,
+        waiting: Option<WaitKey<'_>>,
+    ) -> Result<(), SendRefusal> {
         let (mut key, waker) = match waiting {
             Some((key, waker)) => (Some(key), Some(waker)),
             None => (None, None),
         };
-        let Some(name) = self.address.name() else { return send(&self.system, &self.address, envelope, force, waker) };
         // Try twice, because the cached cell may have stopped and the cell found next may stop too. After that, `Backend` buffers the
         // message.
         for _ in 0..2 {

@@ -3,12 +3,17 @@
 use super::{Plain, Shape, ShapeWriter, WrittenShape};
 use crate::{core::wire, error::Result, schema::Schema};
 use odeon_protocol::{
-    frame::Codec,
+    frame::{Codec, UnknownFields},
     shape::{shaped_args, split_args},
 };
 
 pub(crate) fn write<T: Schema>(args: &T, shape: ShapeWriter) -> Result<Vec<u8>> {
     Ok(shaped_args(&shape.into_bytes(), wire::write(Codec::Postcard, args)?))
+}
+
+/// Converts a client's JSON to postcard, without the shape.
+pub(crate) fn from_json<T: Schema>(json: &[u8]) -> Result<Vec<u8>> {
+    wire::write(Codec::Postcard, &wire::read_json::<T>(json, UnknownFields::RefuseMisspelled)?)
 }
 
 pub(crate) fn read<T: Schema + 'static>(args: &[u8]) -> Result<T> {

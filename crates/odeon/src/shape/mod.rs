@@ -22,6 +22,7 @@ use odeon_protocol::{
         json_schema::{self, FieldNote, FieldNotes},
         tag,
     },
+    stream::STREAM_FINGERPRINT,
 };
 use std::collections::BTreeMap;
 
@@ -36,6 +37,8 @@ pub struct ShapeWriter {
     notes: FieldNotes,
     /// The [marks](odeon_protocol::shape::details) by the offsets of their types. They are not part of `bytes` either.
     marks: BTreeMap<usize, &'static str>,
+    /// The items of a stream, whose own shape does not depend on them.
+    item: Option<DescribedShape>,
 }
 
 type FieldDefaults = BTreeMap<usize, FieldDefault>;
@@ -67,6 +70,12 @@ impl ShapeWriter {
         Shape::read_with_defaults(&self.bytes, &mut |offset| self.defaults.get(&offset).copied())
     }
 
+    /// Describes a misspelled field in JSON that the type has accepted.
+    pub(crate) fn into_misspelling(mut self, json: &[u8]) -> Option<String> {
+        let notes = std::mem::take(&mut self.notes);
+        odeon_protocol::shape::find_misspelling(&self.into_shape()?, &notes, &serde_json::from_slice(json).ok()?)
+    }
+
     /// Returns the JSON Schema of the type.
     pub(crate) fn into_json_schema(mut self) -> serde_json::Value {
         self.insert_marks();
@@ -87,6 +96,17 @@ impl ShapeWriter {
         let declared = offsets(|default| matches!(default, FieldDefault::Declared));
         let of_type = offsets(|default| matches!(default, FieldDefault::OfType(bytes) if bytes().is_some()));
         DescribedShape { bytes: self.bytes, declared, of_type }
+    }
+
+    /// Writes a stream of these items.
+    pub(crate) fn stream(&mut self, item: Self) {
+        self.known("odeon stream", STREAM_FINGERPRINT);
+        self.item = Some(item.into_described());
+    }
+
+    /// Returns the items if the type is a stream.
+    pub(crate) fn into_stream_item(self) -> Option<DescribedShape> {
+        self.item
     }
 
     /// Returns the shape with its marks.

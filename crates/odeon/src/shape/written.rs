@@ -7,7 +7,11 @@ use crate::{
     error::{Error, Result},
     schema::Schema,
 };
-use odeon_protocol::{Reason, frame::Codec};
+use odeon_protocol::{
+    Reason,
+    frame::{Codec, UnknownFields},
+    shape::{ChangeKind, Comparison},
+};
 use parking_lot::Mutex;
 use std::{
     any::{TypeId, type_name},
@@ -25,14 +29,16 @@ pub(crate) struct WrittenAs {
     pub(crate) fingerprint: u64,
     /// The shape that the fingerprint identifies, if it is known and may be needed.
     pub(crate) shape: Option<Arc<WrittenShape>>,
-    /// Whether the value is JSON in which an unknown field is an error.
-    pub(crate) is_strict: bool,
+    /// What happens to an unknown field if the value is JSON.
+    pub(crate) unknown_fields: UnknownFields,
 }
 
 /// The shape of a writer's type.
 #[derive(Debug)]
 pub(crate) struct WrittenShape {
     shape: Shape,
+    /// Whether a running program has sent the value. No review has compared that program's type with the reader's.
+    is_sent: bool,
     /// Cached conversions to the types that this shape was read as. There is rarely more than one.
     conversions: Mutex<Vec<(Reader, Arc<Conversion>)>>,
 }
@@ -48,12 +54,17 @@ pub(crate) enum Reader {
 impl WrittenAs {
     /// Describes a value that was serialized by the same type that reads it.
     pub(crate) const fn own(codec: Codec) -> Self {
-        Self { codec, fingerprint: 0, shape: None, is_strict: false }
+        Self { codec, fingerprint: 0, shape: None, unknown_fields: UnknownFields::RefuseMisspelled }
     }
 
     /// Describes postcard that a type with this fingerprint and shape has written.
     pub(crate) fn shaped(fingerprint: u64, shape: Option<Shape>) -> Self {
         Self { fingerprint, shape: shape.map(|shape| Arc::new(WrittenShape::new(shape))), ..Self::own(Codec::Postcard) }
+    }
+
+    /// Does the same as [`Self::shaped`] for a value that a running program has sent.
+    pub(crate) fn sent(fingerprint: u64, shape: Option<Shape>) -> Self {
+        Self { shape: shape.map(|shape| Arc::new(WrittenShape::sent(shape))), ..Self::shaped(fingerprint, None) }
     }
 
     /// Returns `true` if a type with the fingerprint `own` needs the writer's shape to read the value.
@@ -67,7 +78,7 @@ impl WrittenAs {
             return unread;
         }
         match &self.shape {
-            _ if self.is_strict => wire::read_strict_json(bytes),
+            _ if self.codec == Codec::Json => wire::read_json(bytes, self.unknown_fields),
             _ if !self.differs_from(T::FINGERPRINT) => wire::read(self.codec, bytes),
             Some(shape) => shape.read(bytes),
             None => Err(unsupported(type_name::<T>(), &UNKNOWN_SCHEMA)),
@@ -77,7 +88,12 @@ impl WrittenAs {
 
 impl WrittenShape {
     pub(crate) fn new(shape: Shape) -> Self {
-        Self { shape, conversions: Mutex::default() }
+        Self { shape, is_sent: false, conversions: Mutex::default() }
+    }
+
+    /// Returns the shape of a value that a running program has sent.
+    pub(crate) fn sent(shape: Shape) -> Self {
+        Self { is_sent: true, ..Self::new(shape) }
     }
 
     pub(crate) fn to_bytes(&self) -> Vec<u8> {
@@ -98,13 +114,62 @@ impl WrittenShape {
         if let Some((_, known)) = self.conversions.lock().iter().find(|(known, _)| *known == to) {
             return Ok(known.clone());
         }
-        let conversion =
-            Arc::new(Conversion::of_whole(&self.shape, &own()).map_err(|why| unsupported(type_name, &why))?);
+        let own = own();
+        let conversion = Arc::new(Conversion::of_whole(&self.shape, &own).map_err(|why| unsupported(type_name, &why))?);
+        if let Some(why) = self.is_sent.then(|| mistaken_field(&self.shape, &own)).flatten() {
+            return Err(unsupported(type_name, &why));
+        }
         self.conversions.lock().push((to, conversion.clone()));
         Ok(conversion)
     }
 }
 
+/// Describes a struct that has an unknown field, and lacks one without a declared default. The reader would take 0 for its value.
+fn mistaken_field(written: &Shape, own: &Shape) -> Option<String> {
+    let changes = Comparison::of_whole(written, own).ok()?.changes;
+    let parent = |path: &str| path.rsplit_once('.').map(|(parent, _)| parent.to_owned());
+    let mut missing = changes.iter().filter(|change| change.kind == ChangeKind::Added { is_optional_in_json: false });
+    missing.find_map(|missing| {
+        let mut siblings = changes.iter().filter(|change| parent(&change.path) == parent(&missing.path));
+        let unknown = siblings.find(|change| change.kind == ChangeKind::Dropped)?;
+        Some(format!(
+            "it has the unknown field `{}` and lacks `{}`. If that is a rename, declare it with `was`. Otherwise declare a default",
+            unknown.source, missing.path
+        ))
+    })
+}
+
 pub(crate) fn unsupported(type_name: &str, why: &dyn std::fmt::Display) -> Error {
     Error::new(Reason::Unsupported, format!("{type_name} from another build is incompatible with this build: {why}"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[crate::data]
+    struct Price {
+        price: u32,
+    }
+
+    #[crate::data]
+    #[derive(Debug)]
+    struct Cents {
+        cents: u32,
+    }
+
+    #[crate::data]
+    struct Defaulted {
+        #[serde(default)]
+        cents: u32,
+    }
+
+    #[test]
+    fn a_sent_value_with_an_unknown_field_must_not_lack_one_without_a_default() {
+        let shape = || Some(ShapeWriter::parsed::<Price>());
+        let sent = WrittenAs::sent(Price::FINGERPRINT, shape());
+        assert!(sent.read::<Cents>(&[5]).unwrap_err().to_string().contains("unknown field `price` and lacks `cents`"));
+        assert!(sent.read::<Defaulted>(&[5]).is_ok());
+        assert!(WrittenAs::shaped(Price::FINGERPRINT, shape()).read::<Cents>(&[5]).is_ok(), "a review has accepted it");
+    }
 }

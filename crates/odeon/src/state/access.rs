@@ -6,19 +6,29 @@ use crate::{
     shape::ShapeWriter,
     table::RawTable,
 };
-use odeon_protocol::Reason;
+use odeon_protocol::{Reason, shape::HiddenFields};
 use std::{any::Any, collections::BTreeMap, fmt};
 
 /// Serializes and loads the persisted part of an actor.
 pub(crate) trait StateAccess: Send + Sync {
     fn write(&self, actor: &dyn Any, carried: &[SavedField]) -> Result<Vec<u8>>;
     fn read(&self, actor: &mut dyn Any, loading: &Loading<'_>) -> Result<(), LoadError>;
+    /// Checks that a state with all of the type's fields can be deserialized, if that needs no actor.
+    fn check(&self, _loading: &Loading<'_>) -> Result<(), LoadError> {
+        Ok(())
+    }
     fn tables(&self, actor: &dyn Any) -> Vec<RawTable>;
     fn layout(&self) -> &StateLayout;
     fn shape(&self) -> ShapeWriter;
     /// See [`ValueDetails::defaults`](odeon_protocol::deployment::ValueDetails::defaults). Those of a Rust type are unknown, because `start` computes them.
     fn shown_defaults(&self) -> BTreeMap<String, String> {
         BTreeMap::new()
+    }
+    fn computed_in_rows(&self) -> Vec<String> {
+        Vec::new()
+    }
+    fn hidden_fields(&self) -> HiddenFields {
+        HiddenFields::default()
     }
     fn type_name(&self) -> &'static str;
 }
@@ -58,6 +68,10 @@ impl<A: 'static, S: Keepable + 'static> StateAccess for KeptPart<A, S> {
         loaded.swap_skipped(state);
         *state = loaded;
         Ok(())
+    }
+
+    fn check(&self, loading: &Loading<'_>) -> Result<(), LoadError> {
+        loading.read::<S>(&[]).map(drop)
     }
 
     fn tables(&self, actor: &dyn Any) -> Vec<RawTable> {

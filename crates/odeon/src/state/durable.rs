@@ -5,9 +5,10 @@ use super::{
     access::{KeptPart, StateAccess, actor_mut, unreadable},
     layout::fields_of,
     read_fields,
+    trial::{self, TryLoad, TryUpgrade},
 };
 use crate::{
-    core::wire::caught,
+    core::scratch::panic_text,
     error::{Error, Result},
     schema::Schema,
     shape::{Conversion, ShapeField, ShapeWriter},
@@ -26,6 +27,7 @@ use std::{
     collections::BTreeSet,
     fmt,
     marker::PhantomData,
+    panic::{AssertUnwindSafe, catch_unwind},
     sync::atomic::{AtomicBool, Ordering},
     time::Duration,
 };
@@ -69,12 +71,16 @@ pub(crate) struct ErasedDurable {
     /// The messages for which an undo has been logged.
     logged_undos: Mutex<BTreeSet<&'static str>>,
     pub(crate) policy: StatePolicy,
+    /// Set for a dynamic type, whose binding can make an object without starting it.
+    pub(crate) try_load: Option<TryLoad>,
 }
 
 /// An earlier state type, and the function that converts it and stores the result in the actor.
 struct StateUpgrade {
     shape: UpgradeShape,
     apply: ApplyUpgrade,
+    /// Set if the conversion needs no actor.
+    trial: Option<TryUpgrade>,
 }
 
 type UpgradeShape = Box<dyn Fn() -> ShapeWriter + Send + Sync>;
@@ -200,9 +206,27 @@ impl<A: 'static> Durable<A> {
         self
     }
 
+    /// Does the same as [`Self::upgrade_from`] with a conversion that needs no actor, so that a review can try it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn convert_from<Old: Keepable + 'static, S: Keepable + 'static>(
+        mut self,
+        state: fn(&mut A) -> &mut S,
+        convert: fn(Old) -> S,
+    ) -> Self {
+        let apply = move |actor: &mut dyn Any, loading: &Loading<'_>| {
+            *state(actor_mut(actor)) = convert(loading.read(&[])?);
+            Ok(())
+        };
+        self.erased.add_upgrade(Box::new(ShapeWriter::written::<Old>), fields_of::<Old>(), Box::new(apply));
+        self.erased.upgrades.last_mut().expect("it was just added").trial = Some(trial::of_conversion(convert));
+        self
+    }
+
     /// Removes a field of an earlier version from each state when that state is next saved.
     ///
-    /// Without this, a saved field that the type does not have is kept, so that a rollback finds its value.
+    /// Without this, a saved field that the type does not have is kept, so that a rollback finds its value. A field within
+    /// another one cannot be kept, so a review refuses its removal until its path, such as `address.city`, is named here.
     #[must_use]
     pub fn purge(mut self, field: &str) -> Self {
         self.erased.purge(field);
@@ -227,6 +251,7 @@ impl ErasedDurable {
             markers: Vec::new(),
             has_warned: AtomicBool::new(false),
             logged_undos: Mutex::default(),
+            try_load: None,
             policy: StatePolicy {
                 always: true,
                 within: WITHIN,
@@ -241,7 +266,7 @@ impl ErasedDurable {
     }
 
     pub(crate) fn add_upgrade(&mut self, shape: UpgradeShape, fields: Vec<ShapeField>, apply: ApplyUpgrade) {
-        self.upgrades.push(StateUpgrade { shape, apply });
+        self.upgrades.push(StateUpgrade { shape, apply, trial: None });
         self.schema.upgrades.push(fields);
         self.markers = self.schema.markers();
     }
@@ -295,23 +320,12 @@ impl ErasedDurable {
     pub(crate) fn read(&self, actor: &mut dyn Any, bytes: &[u8]) -> Result<Vec<SavedField>> {
         let saved = read_fields(bytes)?;
         let parsed: Vec<_> = saved.iter().map(SavedField::parsed).collect();
-        let route = caught(|| {
-            let mut first_error = None;
-            for route in self.schema.routes(&parsed) {
-                let loading = Loading { schema: &self.schema, state: bytes, saved: &saved, parsed: &parsed, route };
-                let loaded = match route {
-                    Route::Direct => RawTable::in_save(&self.tables(actor), || self.access.read(actor, &loading)),
-                    Route::Upgrade(index) => (self.upgrades[index].apply)(actor, &loading),
-                };
-                let Err(why) = loaded else { return Ok(route) };
-                first_error.get_or_insert(why);
+        let route = self.on_first_route(bytes, &saved, &parsed, |loading| {
+            match loading.route {
+                Route::Direct => RawTable::in_save(&self.tables(actor), || self.access.read(actor, loading))?,
+                Route::Upgrade(index) => (self.upgrades[index].apply)(actor, loading)?,
             }
-            let why = first_error.map(|why| why.to_string()).unwrap_or_default();
-            let why = format_args!(
-                "{why}. Run the version that saved the state, or declare a conversion with `upgrade_from`, or in \
-                 Python with `@odeon.upgrades`"
-            );
-            Err(unreadable(self.access.type_name(), "be loaded", &why))
+            Ok(loading.route)
         })?;
         if parsed == self.schema.own {
             return Ok(Vec::new());
@@ -329,6 +343,51 @@ impl ErasedDurable {
         let skipped = self.schema.skipped_marker(&parsed).filter(|_| route == Route::Direct);
         carried.extend(skipped.map(|name| SavedField { name, ..SavedField::default() }));
         Ok(carried)
+    }
+
+    /// Returns the result of `load` for the first type as which the state can be read.
+    fn on_first_route<T>(
+        &self,
+        state: &[u8],
+        saved: &[SavedField],
+        parsed: &[ShapeField],
+        mut load: impl FnMut(&Loading<'_>) -> Result<T, LoadError>,
+    ) -> Result<T> {
+        let try_routes = || {
+            let mut first_error = None;
+            for route in self.schema.routes(parsed) {
+                match load(&Loading { schema: &self.schema, state, saved, parsed, route }) {
+                    Ok(loaded) => return Ok(loaded),
+                    Err(why) => first_error.get_or_insert((route, why)),
+                };
+            }
+            let why = match first_error {
+                Some((Route::Upgrade(_), why @ LoadError::Instance(_))) => why.to_string(),
+                other => format!(
+                    "{}. Run the version that saved the state, or declare a conversion with `upgrade_from`, or in Python with \
+                     `@odeon.upgrades`",
+                    other.map(|(_, why)| why.to_string()).unwrap_or_default()
+                ),
+            };
+            Err(why)
+        };
+        let loaded = catch_unwind(AssertUnwindSafe(try_routes));
+        let loaded = loaded.unwrap_or_else(|panic| Err(format!("its code panicked: {}", panic_text(&*panic))));
+        loaded.map_err(|why| unreadable(self.access.type_name(), "be loaded", &why))
+    }
+
+    /// Loads a state without an actor, and returns it as it would be saved. Returns `None` if that needs a started actor.
+    pub(super) fn try_load(&self, state: &[u8]) -> Result<Option<Vec<u8>>> {
+        if let Some(try_load) = &self.try_load {
+            return try_load(self, state);
+        }
+        let saved = read_fields(state)?;
+        let parsed: Vec<_> = saved.iter().map(SavedField::parsed).collect();
+        self.on_first_route(state, &saved, &parsed, |loading| match loading.route {
+            Route::Direct if loading.has_every_field() => self.access.check(loading).map(|()| Some(state.to_vec())),
+            Route::Direct => self.schema.compare(&parsed, Route::Direct).map(|_| None).map_err(LoadError::Schema),
+            Route::Upgrade(index) => self.upgrades[index].trial.as_ref().map(|trial| trial(loading)).transpose(),
+        })
     }
 
     /// Refuses the result of an upgrade that has dropped a saved table with rows.
@@ -391,6 +450,8 @@ impl ErasedDurable {
             own: self.access.shape().into_described(),
             upgrades: self.upgrades.iter().map(|upgrade| (upgrade.shape)().into_described()).collect(),
             purged: self.schema.purged.clone(),
+            hidden: self.access.hidden_fields(),
+            computed_in_rows: self.access.computed_in_rows(),
         }
     }
 

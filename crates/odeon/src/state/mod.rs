@@ -6,6 +6,7 @@ mod layout;
 mod policy;
 mod read_back;
 mod split;
+mod trial;
 #[cfg(test)]
 mod versions;
 
@@ -15,6 +16,7 @@ pub(crate) use durable::{ErasedDurable, Loading};
 pub(crate) use layout::StateLayout;
 pub(crate) use odeon_protocol::shape::SavedField;
 pub(crate) use policy::{OnError, StatePolicy};
+pub(crate) use trial::TryLoad;
 
 use crate::error::{Error, Result};
 use odeon_protocol::{

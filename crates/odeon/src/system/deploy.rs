@@ -111,8 +111,22 @@ impl Deploy {
     }
 
     /// Sets environment variables for the worker, in addition to those of the agent. Every host in the cluster can read them.
+    ///
+    /// The variables of the current version stay, unless you [remove](Self::unset_env) them.
     pub fn env(mut self, variables: impl IntoIterator<Item = (impl Into<String>, impl Into<String>)>) -> Self {
-        self.request.env = Some(pairs(variables));
+        self.request.env.extend(variables.into_iter().map(|(name, value)| (name.into(), Some(value.into()))));
+        self
+    }
+
+    /// Removes these environment variables of the current version.
+    pub fn unset_env(mut self, names: impl IntoIterator<Item = impl Into<String>>) -> Self {
+        self.request.env.extend(names.into_iter().map(|name| (name.into(), None)));
+        self
+    }
+
+    /// Removes all environment variables of the current version that [`env`](Self::env) does not set.
+    pub fn clear_env(mut self) -> Self {
+        self.request.clears_env = true;
         self
     }
 

@@ -13,6 +13,7 @@ use crate::{
         registry::Registry,
         replies::Replies,
         reply::{AskFacts, chain_places},
+        saves::SavingBytes,
         scheduler::Scheduler,
         system_clock::SystemClock,
         timers::Timers,
@@ -145,7 +146,7 @@ pub(crate) struct SystemInner {
     /// Is notified when the version that this worker has replaced stops.
     pub(crate) predecessor_stopped: Notify,
     /// Bytes of states that are being saved.
-    pub(crate) saving_bytes: AtomicUsize,
+    pub(crate) saving_bytes: SavingBytes,
     pub(crate) tables: TableResources,
     /// The average latency of the recent saves.
     pub(crate) commit_nanos: AtomicU64,
@@ -263,7 +264,7 @@ impl SystemInner {
             tasks: TaskPool::default(),
             grace: Grace::default(),
             predecessor_stopped: Notify::new(),
-            saving_bytes: AtomicUsize::new(0),
+            saving_bytes: SavingBytes::default(),
             tables: TableResources::default(),
             commit_nanos: AtomicU64::new(0),
             unsaved: UnsavedActors::default(),
@@ -306,6 +307,7 @@ impl SystemInner {
     }
 
     /// Returns `true` if the address has this process's agent and incarnation and lies in one of its serial blocks.
+    #[inline]
     pub(crate) fn is_mine(&self, place: Direct) -> bool {
         (place.node, place.boot) == self.agent() && self.blocks.contains(place.serial.block())
     }

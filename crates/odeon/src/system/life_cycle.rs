@@ -12,7 +12,7 @@ use odeon_protocol::{Address, workflow::WorkflowRequest};
 use std::{collections::VecDeque, fmt, future::poll_fn, sync::Arc};
 
 async fn wake(actor: RawRef) -> Result {
-    Ask::<(), _>::new(actor, Builtin(WorkflowRequest::Wake), AskPath::to_any()).await.map(drop)
+    Ask::<(), _>::new(actor, Builtin(WorkflowRequest::Start), AskPath::to_any()).await.map(drop)
 }
 
 impl System {

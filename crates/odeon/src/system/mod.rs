@@ -189,7 +189,8 @@ impl System {
     /// # Errors
     ///
     /// Returns an error if the outcome is unknown because the voters have no quorum (`Error::NoQuorum`) or the connection to the agent
-    /// is lost (`Error::Unreachable`).
+    /// is lost (`Error::Unreachable`). Returns `Error::Unsupported` if the state has unfinished deliveries or tasks, which
+    /// [`delete`](Self::delete) finishes first.
     pub async fn forget_name(&self, name: &str) -> Result<bool> {
         Ok(self.inner.backend().forget(name.into()).await?)
     }

@@ -45,7 +45,9 @@ impl SystemInner {
     /// Lets durable actors send the messages that they hold, while their receivers still take messages (SN-5).
     async fn await_held_messages(&self) {
         let cells = self.registry.all();
-        let mut waiting = Vec::from_iter(cells.iter().filter_map(|cell| cell.head().saves.as_ref()?.watch_sends()));
+        let durable = Vec::from_iter(cells.iter().filter_map(|cell| cell.head().saves.as_ref()));
+        durable.iter().for_each(|saves| saves.hurry_sends());
+        let mut waiting = Vec::from_iter(durable.iter().filter_map(|saves| saves.watch_sends()));
         for _ in 0..(STOP_GRACE / 4).as_millis() / POLL_INTERVAL.as_millis() {
             waiting.retain(|has_sent| !has_sent());
             if waiting.is_empty() {

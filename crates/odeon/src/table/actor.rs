@@ -11,7 +11,11 @@ use crate::{
 use odeon_cluster::table::{
     Flush, FlushOutcome, FlushStep, Flusher, Pressure, TableError, TableId, TableRoot, Versions,
 };
-use odeon_protocol::{Reason, Time, erase::boxed};
+use odeon_protocol::{
+    Reason, Time,
+    erase::boxed,
+    limits::{TABLE_FLUSHES_AT_ONCE, TABLE_FLUSHING_BYTES},
+};
 use parking_lot::MutexGuard;
 use std::sync::Arc;
 use tokio::sync::oneshot;
@@ -22,7 +26,7 @@ pub(crate) struct ActorTables {
     /// The tables that every state has named since they got their ids. The pages of any other may have been swept (TB-6).
     ids: Vec<TableId>,
     /// The size of all buffers. Changes are refused before it makes the state too large, because no flush could then begin.
-    pub(super) buffered_bytes: usize,
+    pub(crate) buffered_bytes: usize,
     running: Option<oneshot::Receiver<FlushOutcome>>,
     /// When the latest timer for a retry expires.
     retry_at: Option<Time>,
@@ -36,6 +40,10 @@ pub(crate) struct Polled {
     pub(crate) has_changed: bool,
     /// The buffers are full, and the actor is signalled when that may have changed.
     pub(crate) holds_messages: bool,
+}
+
+fn buffered_bytes(cells: &[MutexGuard<'_, TableCell>]) -> usize {
+    cells.iter().map(|cell| cell.root.buffered_bytes()).sum()
 }
 
 fn roots<'a>(cells: &'a mut [MutexGuard<'_, TableCell>]) -> Vec<&'a mut TableRoot> {
@@ -95,7 +103,7 @@ impl ActorTables {
         let ((version, committed), now) = (saves.versions(), Time::from_nanos(cell.head().system.clock.monotonic()));
         let (mut cells, mut polled) = (Vec::from_iter(tables.iter().map(RawTable::lock)), Polled::default());
         match self.flusher.poll(&mut roots(&mut cells), Versions { next: version + 1, committed }, now) {
-            FlushStep::Run(flush) => self.start(cell, flush),
+            FlushStep::Run(flush) => self.start(cell, flush, buffered_bytes(&cells)),
             FlushStep::Save => {
                 self.ids = cells.iter().filter_map(|cell| cell.root.id()).collect();
                 saves.may_change();
@@ -108,7 +116,7 @@ impl ActorTables {
             }
             FlushStep::RetryAt(_) | FlushStep::Wait => {}
         }
-        self.buffered_bytes = cells.iter().map(|cell| cell.root.buffered_bytes()).sum();
+        self.buffered_bytes = buffered_bytes(&cells);
         let full =
             |why: &str| Some(Error::Full(format!("the tables of {} take no more changes: {why}", cell.head().label())));
         match self.pressure(cells) {
@@ -137,12 +145,13 @@ impl ActorTables {
         self.flusher.finish(outcome);
     }
 
-    fn start(&mut self, cell: &Arc<dyn AnyCell>, flush: Flush) {
+    fn start(&mut self, cell: &Arc<dyn AnyCell>, flush: Flush, bytes: usize) {
         let ((finished, outcome), head) = (oneshot::channel(), cell.head());
         let (system, pages, cell) = (head.system.clone(), ActorPages::of(head), Arc::downgrade(cell));
         self.running = Some(outcome);
+        let places = (bytes / (TABLE_FLUSHING_BYTES / TABLE_FLUSHES_AT_ONCE)).clamp(1, TABLE_FLUSHES_AT_ONCE);
         head.system.tokio.spawn(boxed(async move {
-            let _permit = system.tables.flushes.acquire().await;
+            let _permit = system.tables.flushes.acquire_many(places as u32).await;
             // The instance may have ended.
             drop(finished.send(flush.run(&pages).await));
             cell.upgrade().iter().for_each(|cell| cell::signal(cell, SAVE_DUE));

@@ -97,7 +97,9 @@ async fn hand_over(
 /// Responds with the messages of a subscription as server-sent events, each as JSON. An event named `missed` reports lost messages.
 pub fn events<M: Message>(subscription: Subscription<M>) -> Response {
     let messages = subscription.map(|next| match next {
-        Ok(message) => Event::default().json_data(message),
+        Ok(message) => crate::json::encode(&message)
+            .map(|json| Event::default().data(String::from_utf8_lossy(&json)))
+            .map_err(axum::Error::new),
         Err(missed) => Event::default().event("missed").json_data(json!({ "count": missed.count })),
     });
     // A browser reconnects after this long, for example after a deployment.
@@ -106,11 +108,36 @@ pub fn events<M: Message>(subscription: Subscription<M>) -> Response {
 }
 
 /// The status is [`Error::http_status`], and the body is `{"error": {"kind", "message", "may_have_run"}}`.
+///
+/// The message describes only the kind. The text of the error goes to the log, because it can name hosts, actors and their data.
 impl IntoResponse for Error {
     fn into_response(self) -> Response {
         let status = StatusCode::from_u16(self.http_status()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
-        let error = json!({ "kind": self.kind(), "message": self.to_string(), "may_have_run": self.may_have_run() });
+        match self {
+            Self::NotFound => {}
+            _ if status.is_client_error() => tracing::info!("a request was refused: {self:?}"),
+            _ => tracing::warn!("a request failed: {self:?}"),
+        }
+        let error = json!({ "kind": self.kind(), "message": self.summary(), "may_have_run": self.may_have_run() });
         let retry = is_worth_retrying(status.as_u16(), self.may_have_run()).then_some([(header::RETRY_AFTER, "1")]);
         (status, retry, Json(json!({ "error": error }))).into_response()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use odeon_protocol::Reason;
+
+    #[tokio::test]
+    async fn a_response_has_the_kind_of_an_error_but_not_its_text() {
+        let text = "shop.cart/ann on db-7";
+        let reasons = [Reason::NoSuchActor, Reason::HostLost, Reason::Failed, Reason::Decode, Reason::StartFailed];
+        for error in reasons.map(|reason| Error::new(reason, text)).into_iter().chain([Error::other(text)]) {
+            let kind = error.kind();
+            let body = axum::body::to_bytes(error.into_response().into_body(), 1 << 10).await.unwrap();
+            let body = String::from_utf8_lossy(&body);
+            assert!(body.contains(kind) && !body.contains("ann") && !body.contains("db-7"), "{body}");
+        }
     }
 }

@@ -2,7 +2,7 @@
 
 use super::{Worker, abandon};
 use crate::{
-    core::clock,
+    core::{activity::inspect, clock},
     dynamic::{DynamicSystem, DynamicType},
     error::{Error, Result},
     link::{Link, LinkState, external::ExternalReport, thread::AgentDial},
@@ -56,6 +56,12 @@ impl Attachment {
         let (until, is_lost) =
             (self.system.inner.gate.until(), matches!(*self.link.watch().borrow(), LinkState::Lost(_)));
         if is_lost || until == clock::NEVER { Duration::ZERO } else { Duration::from_nanos(until) }
+    }
+
+    /// Counts the messages in the mailboxes of the worker's own actors.
+    #[must_use]
+    pub fn queued_messages(&self) -> usize {
+        self.system.inner.registry.all().iter().map(|cell| inspect::queued_messages(cell.head())).sum()
     }
 
     /// Returns the rows of `odeon hosts`.

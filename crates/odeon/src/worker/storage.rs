@@ -5,10 +5,9 @@ use crate::{
     local::stopped::{STATES, StoppedFolder},
     system::System,
 };
+use odeon_transport::os::create_private_folder;
 use std::{
-    fs::{self, DirBuilder},
-    io,
-    os::unix::fs::DirBuilderExt,
+    fs, io,
     path::{Path, PathBuf},
 };
 
@@ -77,7 +76,7 @@ fn default_data_directory(program: &str) -> Result<PathBuf> {
 
 /// Creates a private directory that Git ignores.
 fn create_ignored(directory: &Path) -> io::Result<()> {
-    DirBuilder::new().recursive(true).mode(0o700).create(directory)?;
+    create_private_folder(directory)?;
     let rules = directory.join(".gitignore");
     if rules.exists() { Ok(()) } else { fs::write(rules, "*\n") }
 }

@@ -182,7 +182,8 @@ async fn a_renamed_file_is_refused() {
 
 #[tokio::test]
 async fn a_state_from_before_the_folder_was_set_is_written_to_it() {
-    let (folder, system) = (tempdir().unwrap(), System::local().in_memory());
+    let folder = tempdir().unwrap();
+    let system = System::local().in_memory();
     system.named::<Total>("a").ask(Add(5)).await.unwrap();
     system.keep_states_in(folder.path()).unwrap().stop().await;
     let system = open(folder.path()).unwrap();
@@ -211,7 +212,7 @@ async fn simultaneous_saves_share_the_journal_and_survive_a_crash() {
         assert!(rounds < 100, "the journal is never used");
         assert_eq!(add_to_all(&system, 1).await, [rounds; 50]);
         fs::remove_dir_all(&crashed).and_then(|()| fs::create_dir(&crashed)).unwrap();
-        let mut files = fs::read_dir(&folder).unwrap().map(Result::unwrap).filter(|file| file.file_name() != ".lock");
+        let mut files = fs::read_dir(&folder).unwrap().map(Result::unwrap).filter(|file| !file.path().is_dir());
         let is_copied = files.all(|file| fs::copy(file.path(), crashed.path().join(file.file_name())).is_ok());
         if is_copied && journal.exists() && !journal.with_extension("old").exists() {
             break;

@@ -2,6 +2,7 @@
 
 mod atomic;
 mod creations;
+mod damage;
 mod data;
 mod deadlocks;
 mod deliveries;

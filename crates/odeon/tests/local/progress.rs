@@ -161,7 +161,9 @@ impl Mill {
 
 #[tokio::test]
 async fn an_overloaded_actor_refuses_asks_as_not_run_and_answers_others() {
-    let (system, mut asks, mut has_refused) = (System::local().in_memory(), tokio::task::JoinSet::new(), false);
+    let system = System::local().in_memory();
+    let mut asks = tokio::task::JoinSet::new();
+    let mut has_refused = false;
     crate::common::eventually("a reply after a refusal", async || {
         let mill = system.named::<Mill>("1");
         asks.spawn(async move { mill.ask(Grind).timeout(Duration::from_millis(400)).await });

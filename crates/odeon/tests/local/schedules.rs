@@ -72,11 +72,13 @@ async fn a_daily_schedule_fires_once_on_both_days_when_the_clocks_change() {
 async fn a_changed_schedule_replaces_the_reminder_and_an_invalid_one_does_not() {
     let system = TestSystem::new();
     let report = system.named::<Report>("a");
-    for expression in ["0 9 * * *", "15 10 * * WED"] {
+    for expression in ["5/15 * * * *", "*/60 9 * * *", "15 10 * * WED"] {
         report.ask(in_berlin(expression)).await.unwrap();
     }
     for (schedule, expected) in [
         (in_berlin("0 25 * * *"), "not a valid cron expression"),
+        (in_berlin("*/90 * * * *"), "has the step 90"),
+        (in_berlin("0 1,*/36 * * *"), "has the step 36"),
         (in_berlin(""), "not a valid cron expression"),
         (in_berlin("0 0 30 2 *"), "matches no future date"),
         (Schedule("@daily".into(), "Berlin".into()), "there is no time zone \"Berlin\""),

@@ -84,6 +84,20 @@ async fn an_actor_with_a_rejected_delivery_is_neither_deleted_nor_expires() {
 }
 
 #[tokio::test]
+async fn a_state_with_an_unfinished_delivery_is_not_forgotten() {
+    let system = TestSystem::new();
+    let payer = system.named::<Payer>("a");
+    payer.ask(Pay { count: 1, closes: false }).await.unwrap();
+    system.settle().await;
+    assert!(!system.forget_name("unresolved.payer/a").await.unwrap(), "it is running");
+    payer.stop();
+    system.settle().await;
+    let error = system.forget_name("unresolved.payer/a").await.unwrap_err().to_string();
+    assert!(error.contains("odeon delete --force unresolved.payer/a"), "{error}");
+    assert_eq!(system.keys::<Payer>().all().await.unwrap(), ["a"]);
+}
+
+#[tokio::test]
 async fn too_many_rejected_deliveries_fill_the_outbox_and_a_later_hook_gets_all_of_them() {
     let folder = tempfile::tempdir().unwrap();
     let start = || System::local().keep_states_in(folder.path()).unwrap();
@@ -177,6 +191,24 @@ async fn a_failed_task_does_not_prevent_the_later_runs_of_a_schedule() {
     exporter.ask(Quit).await.unwrap();
     system.settle().await;
     assert!(system.keys::<Exporter>().all().await.unwrap().is_empty(), "`cancel_task` removes the failures");
+}
+
+#[tokio::test]
+async fn a_failed_task_refuses_or_cancels_a_deletion_and_its_actor_keeps_working() {
+    let system = TestSystem::new();
+    system.fake_task(|_: Export, task| async move {
+        task.sleep(Duration::from_secs(2)).await;
+        Err::<(), _>(Error::other("the disk is full"))
+    });
+    let exporter = exporter(&system).await;
+    system.advance(Duration::from_secs(11)).await;
+    let (cancelled, ()) = tokio::join!(system.delete(&exporter), async {
+        eventually("the deletion", async || exporter.ask(Started).await.is_err()).await;
+        system.advance(Duration::from_secs(3)).await;
+    });
+    assert!(cancelled.unwrap_err().to_string().contains("a task that has failed"));
+    assert!(system.delete(&exporter).await.unwrap_err().to_string().contains("odeon tasks"));
+    assert_eq!(exporter.ask(Started).await.unwrap(), [true]);
 }
 
 #[tokio::test]

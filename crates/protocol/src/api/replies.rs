@@ -175,6 +175,9 @@ pub struct UndeployReply {
 pub struct ShownState {
     /// The state in hexadecimal.
     pub state: String,
+    /// The fields that are not to be shown.
+    #[serde(default)]
+    pub hidden: crate::shape::HiddenFields,
 }
 
 /// The reply to `state import`.
@@ -185,13 +188,11 @@ pub struct ImportReply {
     pub imported: String,
     /// Whether the name directory has a record of the name. It is `true` if an older agent does not report it.
     pub named: bool,
-    /// Why the current build would reset the state or a part of it.
-    pub warning: Option<String>,
 }
 
 impl Default for ImportReply {
     fn default() -> Self {
-        Self { imported: String::new(), named: true, warning: None }
+        Self { imported: String::new(), named: true }
     }
 }
 

@@ -148,13 +148,14 @@ requests! {
     Rows { name: String, table: Option<String>, after: Option<String>, limit: Option<usize> } -> Page<TableRow>;
     OpenCut -> u64;
     CloseCut { cut: u64 } -> bool;
+    CheckImport(ImportedState) -> Vec<Option<String>>;
     BeginImport(ImportedState) -> u64;
     ShowState { name: String } -> ShownState;
     ImportState(ImportedState) -> ImportReply;
     EndImport -> EndImportReply;
     AdoptStore { host: Option<String> } -> AdoptReply;
-    Backup { file: PathBuf, force: bool, without_states: bool } -> BackupReport;
-    StreamBackup { without_states: bool } -> u64;
+    Backup { file: PathBuf, force: bool, without_states: bool, without_quorum: bool } -> BackupReport;
+    StreamBackup { without_states: bool, without_quorum: bool } -> u64;
     ReadBackup { stream: u64 } -> BackupPart;
 }
 

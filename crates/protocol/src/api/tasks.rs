@@ -77,7 +77,7 @@ impl TaskRow {
             age_ms: now.saturating_sub(task.made_at),
             attempts: task.attempts,
             error: task.error.clone(),
-            retry_at: task.retry_at,
+            retry_at: task.retry_at.filter(|_| !matches!(task.outcome, Some(TaskOutcome::Failed(_)))),
             skipped_runs: task.skipped_runs,
         }));
         rows.sort_by_key(|row| std::cmp::Reverse(row.age_ms));

@@ -104,16 +104,16 @@ fn replies_about_deployments_match_the_golden_json() {
 
 #[test]
 fn replies_about_states_match_the_golden_json() {
-    reply_to(request::ShowState { name: text() }, r#"{"state":"01ab"}"#);
+    reply_to(request::ShowState { name: text() }, r#"{"state":"01ab","hidden":[]}"#);
     reply_to(request::EndImport, r#"{"was_waiting":true}"#);
-    for golden in [r#"{"imported":"c","named":true,"warning":null}"#, r#"{"imported":"c","named":false,"warning":"w"}"#]
-    {
+    for golden in [r#"{"imported":"c","named":true}"#, r#"{"imported":"c","named":false}"#] {
         let state = ImportedState {
             name: text(),
             type_name: text(),
             state: text(),
             declaration: None,
             replace: false,
+            allow_data_loss: false,
             epoch: None,
         };
         reply_to(request::ImportState(state), golden);
@@ -132,7 +132,7 @@ fn fields_that_other_releases_omit_or_add_are_accepted() {
     assert_eq!(parse::<EvictReply>(r#"{"evicted":"h2"}"#).pinned, PinnedNames::default());
     assert_eq!(parse::<LeaveReply>(r#"{"left":"h1"}"#).pinned, PinnedNames::default());
     let imported: ImportReply = parse(r#"{"imported":"c"}"#);
-    assert!(imported.named && imported.warning.is_none());
+    assert!(imported.named);
     assert!(parse::<DeleteReply>(r#"{"deleted":true,"added_later":[1]}"#).deleted);
 }
 

@@ -34,6 +34,8 @@ pub enum Extension<'a> {
     Chain(&'a [u8]),
     /// The receiver refuses a JSON body that has unknown fields.
     Strict,
+    /// The receiver ignores every unknown field of a JSON body.
+    Lenient,
     /// The ask belongs to a sampled trace, and this span has caused it.
     Trace(TraceContext),
     /// In the handshake: see [`program`](crate::program).
@@ -52,6 +54,31 @@ const TAG_CHAIN: u8 = 8;
 const TAG_STRICT: u8 = 9;
 const TAG_TRACE: u8 = 10;
 const TAG_PROGRAM: u8 = 11;
+const TAG_LENIENT: u8 = 12;
+
+/// What the receiver of JSON does about a field that it does not know.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+pub enum UnknownFields {
+    /// It refuses the JSON if the same object also omits a field, because that is usually a misspelling.
+    #[default]
+    RefuseMisspelled,
+    /// It refuses the JSON.
+    Refuse,
+    /// It ignores the field.
+    Ignore,
+}
+
+impl UnknownFields {
+    /// Returns the rule that a frame's extensions ask for.
+    pub fn of<'a>(extensions: impl IntoIterator<Item = Extension<'a>>) -> Self {
+        let rule = |extension| match extension {
+            Extension::Strict => Some(Self::Refuse),
+            Extension::Lenient => Some(Self::Ignore),
+            _ => None,
+        };
+        extensions.into_iter().find_map(rule).unwrap_or_default()
+    }
+}
 
 impl<'a> Extension<'a> {
     #[inline]
@@ -77,6 +104,7 @@ impl<'a> Extension<'a> {
             TAG_TROUPE => Self::Troupe(read_place(&mut sized(bytes, 24)?)),
             TAG_CHAIN => Self::Chain(short(bytes)?),
             TAG_STRICT => Self::Strict,
+            TAG_LENIENT => Self::Lenient,
             TAG_TRACE => {
                 let mut at = sized(bytes, 24)?;
                 Self::Trace(TraceContext { trace: [at.get_u64_le(), at.get_u64_le()], span: at.get_u64_le() })
@@ -106,6 +134,7 @@ impl<'a> Extension<'a> {
             }
             Self::Program(bytes) => put(TAG_PROGRAM, &[&bytes[..bytes.len().min(EXTENSION_TEXT_BYTES_MAX)]]),
             Self::Strict => put(TAG_STRICT, &[]),
+            Self::Lenient => put(TAG_LENIENT, &[]),
             Self::Chain(chain) => put(TAG_CHAIN, &[&chain[..chain.len().min(EXTENSION_TEXT_BYTES_MAX)]]),
         }
     }

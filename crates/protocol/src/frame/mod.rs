@@ -37,7 +37,7 @@ mod splitter;
 mod tests;
 
 pub use error::FrameError;
-pub use extension::{Extension, Extensions};
+pub use extension::{Extension, Extensions, UnknownFields};
 pub use header::{
     Class, Codec, FLOW_ORDER_BITS, HEADER_BYTES, Header, Kind, flags, is_bulk, is_urgent, kind_of, order_of, set_to,
     to_of,

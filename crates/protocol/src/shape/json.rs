@@ -104,7 +104,7 @@ fn number(value: f64) -> Value {
     serde_json::Number::from_f64(value).map_or_else(|| value.to_string().into(), Value::Number)
 }
 
-fn may_be_null(shape: &Shape) -> bool {
+pub(super) fn may_be_null(shape: &Shape) -> bool {
     match shape {
         Shape::WasOpaque(_, inner) => may_be_null(inner),
         _ => matches!(shape, Shape::Option(_) | Shape::Plain(Plain::Unit | Plain::Json)),
@@ -168,12 +168,7 @@ pub fn write(shape: &Shape, value: &Value, out: &mut Vec<u8>) -> Result<(), Stri
                 })
             }
         },
-        Shape::Struct(fields) => fields.iter().try_for_each(|ShapeField { name, aliases, shape, .. }| {
-            let is_stored = |alias: &str| fields.iter().any(|other| other.name == alias);
-            let field = newest_first(name, aliases, is_stored).find_map(|name| value.get(name));
-            let field = field.ok_or_else(|| format!("`{name}` is missing"))?;
-            write(shape, field, out).map_err(|why| format!("`{name}`: {why}"))
-        }),
+        Shape::Struct(fields) => write_struct(fields, value, out),
         Shape::Enum(variants) => write_variant(variants, value, out),
         Shape::Opaque(_) => Err("its type is opaque".to_owned()),
         Shape::WasOpaque(_, inner) => write(inner, value, out),
@@ -193,6 +188,20 @@ pub fn newest_first<'a>(
 ) -> impl Iterator<Item = &'a str> {
     let aliases = aliases.iter().take(1).chain(aliases.iter().skip(1).rev());
     aliases.map(String::as_str).filter(move |alias| !is_stored(alias)).chain([name])
+}
+
+fn write_struct(fields: &[ShapeField], value: &Value, out: &mut Vec<u8>) -> Result<(), String> {
+    for ShapeField { name, aliases, shape, .. } in fields {
+        let is_stored = |alias: &str| fields.iter().any(|other| other.name == alias);
+        let field = newest_first(name, aliases, is_stored).find_map(|name| value.get(name));
+        let field = field.ok_or_else(|| format!("`{name}` is missing"))?;
+        write(shape, field, out).map_err(|why| format!("`{name}`: {why}"))?;
+    }
+    let is_known = |key: &String| fields.iter().any(|field| field.name == *key || field.aliases.contains(key));
+    match value.as_object().and_then(|object| object.keys().find(|key| !is_known(key))) {
+        Some(key) => Err(format!("the version that wrote the value has no field `{key}`")),
+        None => Ok(()),
+    }
 }
 
 fn write_variant(variants: &[ShapeField], value: &Value, out: &mut Vec<u8>) -> Result<(), String> {

@@ -127,9 +127,10 @@ fn dtype_of_array(parts: &[Shape]) -> Option<&str> {
     }
 }
 
+/// Takes the name of a library's type, or a `format` of JSON Schema.
 fn library_example(name: &str) -> Option<&'static str> {
     Some(match name {
-        "uuid::Uuid" => "67e55044-10b1-426f-9247-bb680e5fe0c8",
+        "uuid::Uuid" | "uuid" => "67e55044-10b1-426f-9247-bb680e5fe0c8",
         "chrono::DateTime<Utc>" | "chrono::DateTime<FixedOffset>" | "jiff::Timestamp" => "2026-01-31T12:00:00Z",
         "chrono::NaiveDate" | "jiff::civil::Date" | "time::Date" | "date" => "2026-01-31",
         "decimal" => "19.99",
@@ -137,22 +138,33 @@ fn library_example(name: &str) -> Option<&'static str> {
         "chrono::NaiveDateTime" | "jiff::civil::DateTime" => "2026-01-31T12:00:00",
         "chrono::Weekday" => "Mon",
         "jiff::ZonedDateTime" => "2026-01-31T12:00:00+00:00[UTC]",
-        "jiff::Span" | "jiff::SignedDuration" => "PT1H",
+        "jiff::Span" | "jiff::SignedDuration" | "duration" => "PT1H",
         "time::PrimitiveDateTime" | "time::UtcDateTime" => "2026-01-31 12:00:00.0",
         "time::OffsetDateTime" => "2026-01-31 12:00:00.0 +00:00:00",
         "time::UtcOffset" => "+01:00:00",
         "time::Duration" => "60.000000000",
-        "python datetime" => "2026-01-31T12:00:00+01:00",
-        "python time" => "12:00:00",
-        "python zone" => "UTC",
-        "python IPv4Address" | "python IPv4Interface" | "python IPv4Network" => "192.0.2.1",
-        "python IPv6Address" | "python IPv6Interface" | "python IPv6Network" => "2001:db8::1",
-        "python AnyUrl" | "python AnyHttpUrl" | "python HttpUrl" => "https://example.com/",
+        "python datetime" | "date-time" => "2026-01-31T12:00:00+01:00",
+        "python time" | "time" => "12:00:00",
+        "python zone" | "zoneinfo" => "UTC",
+        "python IPv4Address"
+        | "python IPv4Interface"
+        | "python IPv4Network"
+        | "ipv4"
+        | "ipv4interface"
+        | "ipv4network" => "192.0.2.1",
+        "python IPv6Address"
+        | "python IPv6Interface"
+        | "python IPv6Network"
+        | "ipv6"
+        | "ipv6interface"
+        | "ipv6network" => "2001:db8::1",
+        "python AnyUrl" | "python AnyHttpUrl" | "python HttpUrl" | "uri" => "https://example.com/",
+        "email" => "ann@example.com",
         _ => return None,
     })
 }
 
-fn json_name<'a>(field: &'a ShapeField, notes: &FieldNotes) -> &'a str {
+pub(super) fn json_name<'a>(field: &'a ShapeField, notes: &FieldNotes) -> &'a str {
     notes.get(&field.offset).map_or_else(|| field.current_name(), |note| note.json_name)
 }
 
@@ -164,12 +176,16 @@ fn property(field: &ShapeField, notes: &FieldNotes) -> (String, Value) {
     (json_name(field, notes).to_owned(), property)
 }
 
-fn of_struct(fields: &[ShapeField], notes: &FieldNotes) -> Value {
-    // The last field of a pydantic model exists only in the binary form.
-    let fields = match fields {
+/// Omits the last field of a pydantic model, which exists only in the binary form.
+pub(super) fn without_fields_set(fields: &[ShapeField]) -> &[ShapeField] {
+    match fields {
         [others @ .., last] if last.name == "model_fields_set" && matches!(last.shape, Shape::Map(_)) => others,
         all => all,
-    };
+    }
+}
+
+fn of_struct(fields: &[ShapeField], notes: &FieldNotes) -> Value {
+    let fields = without_fields_set(fields);
     let is_required = |field: &&ShapeField| {
         !matches!(field.shape, Shape::Option(_)) && !matches!(field.default, Some(FieldDefault::Declared))
     };
@@ -200,17 +216,18 @@ pub fn doc_text(doc: &str) -> String {
 /// Returns a value that matches a schema from [`schema`].
 #[must_use]
 pub fn example(schema: &Value) -> Value {
-    if let Some(listed) = schema["examples"].get(0).or_else(|| schema["enum"].get(0)) {
-        return listed.clone();
+    let listed = schema["examples"].get(0).or_else(|| schema["enum"].get(0));
+    if let Some(given) = listed.or_else(|| schema.get("const")).or_else(|| schema.get("default")) {
+        return given.clone();
     }
-    if let Some(first) = schema["anyOf"].get(0) {
+    if let Some(first) = schema["anyOf"].get(0).or_else(|| schema["oneOf"].get(0)) {
         return example(first);
     }
     match schema["type"].as_str() {
         Some("boolean") => true.into(),
         Some("integer") => 1.into(),
         Some("number") => 1.5.into(),
-        Some("string") => "text".into(),
+        Some("string") => schema["format"].as_str().and_then(library_example).unwrap_or("text").into(),
         Some("array") => match schema["prefixItems"].as_array() {
             Some(items) => items.iter().map(example).collect(),
             // serde supports arrays of up to 32 items.

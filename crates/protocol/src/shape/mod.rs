@@ -12,7 +12,7 @@
 //! | `details`, `formats` | testing a value against the sets and the parsed strings of its reader |
 //! | `saved`, `state` | the format of a saved state, and the choice between reading and upgrading it |
 //! | `json`, `library` | showing a value as JSON, and reading it back |
-//! | `json_schema` | describing the JSON that a message accepts |
+//! | `json_schema`, `misspelling` | describing the JSON that a message accepts, and finding a misspelled field in it |
 
 mod changes;
 mod check;
@@ -22,6 +22,8 @@ mod formats;
 pub mod json;
 pub mod json_schema;
 mod library;
+mod masking;
+mod misspelling;
 mod names;
 mod read;
 mod renames;
@@ -33,6 +35,8 @@ pub use changes::{ChangeKind, Comparison, Fit, ShapeChange};
 pub use check::{Misfit, ValueCheck};
 pub use conversion::{Conversion, FieldStep};
 pub use formats::TextFormat;
+pub use masking::{HiddenFields, SECRET};
+pub use misspelling::find_misspelling;
 pub use names::pair;
 pub use read::{Postcard, Unfit, next, unfit};
 pub use renames::{SuspectedRename, suspected_renames};

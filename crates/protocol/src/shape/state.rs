@@ -127,8 +127,11 @@ impl StateSchema {
 
     /// Returns whether the state has the route's earlier type, and has not been upgraded yet.
     fn was_written_as(&self, saved: &[ShapeField], route: Route) -> bool {
-        let replaces_a_field =
-            || self.has_unconverted_fields(saved, route) && self.own.iter().any(|own| self.is_purged(own));
+        let replaces_a_field = || {
+            let mut own = self.own.iter().zip(pair(&self.own, self.fields(route)));
+            let is_unconverted = self.has_unconverted_fields(saved, route);
+            own.any(|(own, earlier)| self.is_purged(own) && (is_unconverted || earlier.is_none()))
+        };
         self.matches(saved, route)
             && self.overwritten(saved, route).is_empty()
             && (!contains(saved, &self.own) || self.own.len() < self.fields(route).len() || replaces_a_field())
@@ -148,6 +151,24 @@ impl StateSchema {
         let is_skipped =
             |route: &Route| self.has_unconverted_fields(saved, *route) && !self.overwritten(saved, *route).is_empty();
         (0..self.upgrades.len()).map(Route::Upgrade).find(is_skipped)
+    }
+
+    /// Returns an earlier type whose upgrade is due but cannot apply, because the state also has a field that this type lacks. The
+    /// second value explains that.
+    #[must_use]
+    pub fn blocked_upgrade(&self, saved: &[ShapeField]) -> Option<(&Vec<ShapeField>, String)> {
+        if contains(saved, &self.own) || self.routes(saved)[0] != Route::Direct {
+            return None;
+        }
+        self.upgrades.iter().enumerate().find_map(|(index, earlier)| {
+            let is_due = contains(saved, earlier) && !is_marked(saved, earlier);
+            let omitted = self.overwritten(saved, Route::Upgrade(index)).join("`, `");
+            let why = format!(
+                "its `upgrade_from` would not run, because the earlier type lacks the stored field `{omitted}`. Add that field \
+                 to the earlier type"
+            );
+            (is_due && !omitted.is_empty()).then_some((earlier, why))
+        })
     }
 
     /// Returns the name of the marker that must not be saved with this state, so that its upgrade can still apply later.
@@ -295,6 +316,13 @@ impl StateSchema {
         )
     }
 
+    /// Returns whether `purge` names the saved field at this path, such as `note` or `address.city`.
+    #[must_use]
+    pub fn purges_path(&self, saved: &[ShapeField], path: &str) -> bool {
+        self.purged.iter().any(|name| name == path)
+            || saved.iter().any(|field| field.current_name() == path && self.is_purged(field))
+    }
+
     /// Returns whether a saved field is removed instead of being carried.
     #[must_use]
     pub fn is_purged(&self, field: &ShapeField) -> bool {
@@ -363,6 +391,21 @@ mod tests {
         assert_eq!(route("euros", &["cents"], "euros cents"), Direct);
         assert_eq!(route("euros added", &["cents"], "euros cents"), Direct);
         assert_eq!(route("amount", &["cents", "euros"], "euros cents"), Upgrade(1));
+    }
+
+    #[test]
+    fn an_upgrade_whose_type_omits_a_stored_field_is_blocked_and_can_be_made_up_for() {
+        let schema = |earlier, purged: &[&str]| StateSchema {
+            own: fields("euros note cents"),
+            upgrades: vec![fields(earlier)],
+            purged: purged.iter().map(|name| (*name).to_owned()).collect(),
+        };
+        let (wrong, before) = (schema("euros", &[]), fields("euros note"));
+        assert!(wrong.blocked_upgrade(&before).unwrap().1.contains("`note`"));
+        assert_eq!(schema("euros note", &[]).blocked_upgrade(&before), None);
+        let marked = [wrong.own.clone(), wrong.markers().iter().map(SavedField::parsed).collect()].concat();
+        assert_eq!(schema("euros note", &[]).routes(&marked)[0], Direct);
+        assert_eq!(schema("euros note", &["cents"]).routes(&marked)[0], Upgrade(0));
     }
 
     #[test]

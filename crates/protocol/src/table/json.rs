@@ -6,7 +6,7 @@
 use super::{Key, Row, RowShape, StoredTable, TableRoot, TooLarge};
 use crate::{
     api::TableRow,
-    shape::{Postcard, Shape, json},
+    shape::{HiddenFields, Postcard, Shape, json},
     state::{hex, unhex},
 };
 use serde_json::{Value, json};
@@ -20,8 +20,6 @@ pub enum RowError {
     Key(String),
     #[error("the value does not fit the table: {0}")]
     Value(String),
-    #[error("the version that wrote the row has no field `{0}`")]
-    UnknownField(String),
     #[error("the row has no value")]
     NoValue,
     #[error("the row's schema is corrupt")]
@@ -48,20 +46,6 @@ fn written(shape: &Shape, value: &Value) -> Result<Vec<u8>, String> {
     json::write(shape, value, &mut bytes).map(|()| bytes)
 }
 
-/// Returns a field of `given` that `stored` lacks. It compares the counts first, because a field may be given under an alias.
-fn dropped_field<'a>(given: &'a Value, stored: &Value) -> Option<&'a String> {
-    match (given, stored) {
-        (Value::Object(given), Value::Object(stored)) if given.len() > stored.len() => {
-            given.keys().find(|name| !stored.contains_key(*name))
-        }
-        (Value::Object(given), _) => given.iter().find_map(|(name, value)| dropped_field(value, stored.get(name)?)),
-        (Value::Array(given), Value::Array(stored)) => {
-            given.iter().zip(stored).find_map(|(one, other)| dropped_field(one, other))
-        }
-        _ => None,
-    }
-}
-
 impl RowFormat {
     /// Takes the types from a stored table.
     #[must_use]
@@ -76,9 +60,15 @@ impl RowFormat {
         }
     }
 
-    /// Converts a row for people.
+    /// Converts a row of the table with this stored name for people.
     #[must_use]
-    pub fn show(&self, key: &Key, row: &Row) -> TableRow {
+    pub fn show(&self, table: &str, key: &Key, row: &Row, hidden: &HiddenFields) -> TableRow {
+        let mut shown = self.unmasked(key, row);
+        hidden.mask(table, &self.shape(&row.shape), &mut shown.value);
+        shown
+    }
+
+    fn unmasked(&self, key: &Key, row: &Row) -> TableRow {
         let key = shown(&self.key, &key.to_value(&self.key).unwrap_or_default());
         TableRow { key, value: shown(&self.shape(&row.shape), &row.value) }
     }
@@ -86,7 +76,7 @@ impl RowFormat {
     /// Converts a row so that [`Self::parse`] restores it exactly.
     #[must_use]
     pub fn export(&self, key: &Key, row: &Row) -> Value {
-        let TableRow { key, value } = self.show(key, row);
+        let TableRow { key, value } = self.unmasked(key, row);
         let mut line = Value::from_iter([("key", key), ("value", value)]);
         if row.shape != self.stored {
             line["shape"] = hex(row.shape.bytes()).into();
@@ -124,9 +114,6 @@ impl RowFormat {
         // An edited value takes precedence over the exact bytes.
         let exact = line["exact"].as_str().and_then(unhex).filter(|bytes| shown(&shape, bytes) == *value);
         let bytes = exact.map_or_else(|| written(&shape, value), Ok).map_err(RowError::Value)?;
-        if let Some(name) = dropped_field(value, &shown(&shape, &bytes)) {
-            return Err(RowError::UnknownField(name.clone()));
-        }
         let (key, row) = (self.parse_key(&line["key"])?, Row { shape: stored, value: bytes.into() });
         TableRoot::default().insert(key.clone(), row.clone())?;
         Ok((key, row))

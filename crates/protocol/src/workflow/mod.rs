@@ -5,6 +5,7 @@
 //! | `record`, `task`, `unresolved` | the data that is saved with an actor's state |
 //! | `additions`, `wrapping`, `size` | the parts of that data that release 0.1.2 does not have, and its size limits |
 //! | `overflow`, `batch` | the table with the deliveries and receipts that do not fit into a state |
+//! | `placeholder` | the keys and receipts of an actor that does not exist |
 //! | `request` | the built-in message through which other actors, clients and agents reach that data |
 //!
 //! `odeon_cluster::workflow` has the rules.
@@ -12,15 +13,18 @@
 mod additions;
 mod batch;
 mod overflow;
+mod placeholder;
 mod record;
 mod request;
 mod size;
 mod task;
+mod unfinished;
 mod unresolved;
 mod wrapping;
 
 pub use batch::DeliveryBatch;
 pub use overflow::{OVERFLOW_FIELD, Overflow, OverflowKey, append_overflow, overflow_row};
+pub use placeholder::{PLACEHOLDER_PREFIX_BYTES, is_placeholder};
 pub use record::{
     CronSchedule, Delivery, DeliveryId, Expiry, InvalidDeliveryId, Receipt, Rejection, Reminder, StoredMessage,
     StoredReply, StoredValue, WORKFLOW_FIELD, WorkflowRecord, append_serialized, due_of,
@@ -31,6 +35,7 @@ pub use request::{
 };
 pub use size::{StateTooBig, check_state_size, size_of_fields};
 pub use task::{MUST_RUN, StoredTask, TaskId, TaskOutcome, task_type_id};
+pub use unfinished::{may_have_work, refusal_to_forget};
 pub use unresolved::{CancellationCause, CancelledDeletion, RejectedDelivery};
 
 use serde::{Deserialize, Serialize};

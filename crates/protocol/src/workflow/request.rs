@@ -4,7 +4,7 @@
 //! recording it.
 
 use super::{DeliveryId, Rejection, StoredMessage, StoredValue};
-use crate::{hash::fnv1a, limits::IDEMPOTENCY_KEY_BYTES_MAX, state::StateBytes};
+use crate::{frame::UnknownFields, hash::fnv1a, limits::IDEMPOTENCY_KEY_BYTES_MAX, state::StateBytes};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
@@ -69,6 +69,8 @@ pub enum WorkflowRequest {
     },
     /// An operator's request. The reply comes when its effect is committed.
     Intervene(Intervention),
+    /// Like `Wake`, but it also creates the actor, as a message that succeeds does.
+    Start,
 }
 
 /// An operator's request about one delivery, reminder or task of an actor. Variants may only be appended.
@@ -119,8 +121,8 @@ pub enum KeyedMessage {
         name: String,
         /// Its fields.
         text: String,
-        /// Whether an unknown field is an error.
-        is_strict: bool,
+        /// What happens to an unknown field.
+        unknown_fields: UnknownFields,
     },
 }
 

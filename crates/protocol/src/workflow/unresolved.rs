@@ -50,4 +50,7 @@ pub enum CancellationCause {
     /// The actor and this sender were waiting for each other.
     #[error("{0} could not continue until it had taken a delivery")]
     BlockedSender(String),
+    /// The actor has the last copy of the input of a task that has failed, and no handler for that failure.
+    #[error("it has a task that has failed")]
+    FailedTask,
 }

@@ -3,6 +3,7 @@
 mod audit;
 mod decode;
 mod encode;
+mod foreign;
 mod forms;
 mod heap;
 mod json_keys;
@@ -18,7 +19,7 @@ use node::Node;
 use notes::{DamagedNotes, Notes, Place};
 use odeon::{
     ExitCause,
-    dynamic::{FieldValue, Postcard, ValueType, put},
+    dynamic::{FieldValue, JsonForm, Postcard, UnknownFields, ValueType, put},
 };
 use pyo3::{
     exceptions::{PyTypeError, PyValueError},
@@ -69,8 +70,26 @@ impl Codec {
         self.ty.write_json(&self.serialize(value)?).map_err(exception)
     }
 
-    fn read_json<'py>(&self, py: Python<'py>, json: &[u8], is_strict: bool) -> PyResult<Bound<'py, PyAny>> {
-        self.decode(py, &self.ty.read_json(json, is_strict).map_err(exception)?, None)
+    #[pyo3(signature = (json, is_strict))]
+    fn read_json<'py>(&self, py: Python<'py>, json: &[u8], is_strict: Option<bool>) -> PyResult<Bound<'py, PyAny>> {
+        let rule = |is_strict| if is_strict { UnknownFields::Refuse } else { UnknownFields::Ignore };
+        self.decode(py, &self.ty.read_json(json, is_strict.map(rule).unwrap_or_default()).map_err(exception)?, None)
+    }
+
+    /// Writes Odeon's own JSON, also for a pydantic model.
+    fn write_own_json(&self, value: &Bound<'_, PyAny>) -> PyResult<Vec<u8>> {
+        self.ty.write_own_json(&self.serialize(value)?).map_err(exception)
+    }
+
+    /// Reads that JSON without validating it.
+    fn read_own_json<'py>(&self, py: Python<'py>, json: &[u8]) -> PyResult<Bound<'py, PyAny>> {
+        self.decode(py, &self.ty.read_json_as(JsonForm::Own, json, UnknownFields::Ignore).map_err(exception)?, None)
+    }
+
+    /// The references in the value belong to no system.
+    #[pyo3(name = "decode")]
+    fn deserialize<'py>(&self, py: Python<'py>, bytes: &[u8]) -> PyResult<Bound<'py, PyAny>> {
+        self.decode(py, bytes, None)
     }
 
     /// Returns the value and the notes of each field, as a save has them.
@@ -79,14 +98,15 @@ impl Codec {
     }
 
     /// Builds a value from a snapshot. Its references belong to this system.
+    #[pyo3(signature = (snapshot, system))]
     fn restore<'py>(
         &self,
         py: Python<'py>,
         snapshot: Vec<(Vec<u8>, Vec<u8>)>,
-        system: &System,
+        system: Option<&System>,
     ) -> PyResult<Bound<'py, PyAny>> {
         let fields = Vec::from_iter(snapshot.into_iter().map(|(value, notes)| FieldValue { value, notes }));
-        self.load_fields(py, &fields, Some(&system.0))
+        self.load_fields(py, &fields, system.map(|system| &system.0))
     }
 }
 

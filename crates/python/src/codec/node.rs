@@ -1,5 +1,6 @@
 //! The Python side of a type, parsed from an `odeon._hints.Description`.
 
+use super::foreign::{PythonFactory, PythonJson};
 use super::notes::{Place, Step};
 use crate::definition::leak_all;
 use odeon::dynamic::{Field, Plain, TextFormat, Type};
@@ -71,6 +72,7 @@ struct Description<'py> {
     labels: Vec<Label>,
     objects: Vec<Py<PyAny>>,
     loaded: Option<Loaded>,
+    json: Option<Py<PyAny>>,
 }
 
 /// The name of a field or variant.
@@ -80,6 +82,7 @@ struct Label {
     was: Vec<String>,
     default: Option<Vec<u8>>,
     is_default_computed: bool,
+    default_factory: Option<Py<PyAny>>,
     is_required: bool,
     alias: Option<String>,
     is_hidden: bool,
@@ -93,7 +96,7 @@ fn next<T>(items: &mut impl Iterator<Item = T>) -> PyResult<T> {
 impl Node {
     /// Returns the node, and the type that the runtime sees. It adds its own place and those within it to `places`.
     pub(super) fn parse(description: &Bound<'_, PyAny>, at: &Place, places: &mut Vec<Place>) -> PyResult<(Self, Type)> {
-        let Description { kind, parts, labels, objects, loaded } = description.extract()?;
+        let Description { kind, parts, labels, objects, loaded, json } = description.extract()?;
         let place = places.len();
         places.push(Place { is_wrapper: matches!(&*kind, "option" | "omittable" | "untagged"), ..at.clone() });
         let parse_part = |(index, part)| {
@@ -108,7 +111,8 @@ impl Node {
         let (nodes, objects) = (&mut nodes.into_iter(), &mut objects.into_iter());
         let names: Vec<_> =
             labels.iter().map(|label| PyString::intern(description.py(), &label.name).unbind()).collect();
-        let ty = runtime_type(&kind, types, labels)?;
+        let mut ty = runtime_type(&kind, types, labels)?;
+        json.into_iter().for_each(|json| ty.set_foreign_json(Box::new(PythonJson(json))));
         let kind = match (&*kind, &ty) {
             ("converted" | "json" | "duration" | "time" | "uuid" | "decimal" | "date" | "library", _) => {
                 Kind::Converted {
@@ -132,7 +136,7 @@ impl Node {
             ("set", _) => Kind::Set(next(nodes)?.into()),
             ("choice", _) => Kind::Choice(objects.collect()),
             (_, Type::Plain(plain) | Type::Restricted(plain, _)) => Kind::Plain(*plain),
-            (_, Type::Reference | Type::Stream) => Kind::Reference,
+            (_, Type::Reference | Type::Stream(_)) => Kind::Reference,
             (_, Type::ExitCause) => Kind::ExitCause,
             (_, Type::Option(_)) => Kind::Option(next(nodes)?.into()),
             (_, Type::List(_)) => Kind::List(next(nodes)?.into()),
@@ -201,6 +205,7 @@ fn runtime_type(kind: &str, parts: Vec<Type>, labels: Vec<Label>) -> PyResult<Ty
         ty,
         default: label.default,
         is_default_computed: label.is_default_computed,
+        default_factory: label.default_factory.map(|factory| Box::new(PythonFactory(factory)) as _),
         is_required: label.is_required,
         alias: label.alias,
         is_hidden: label.is_hidden,
@@ -216,7 +221,7 @@ fn runtime_type(kind: &str, parts: Vec<Type>, labels: Vec<Label>) -> PyResult<Ty
         "reference" => Type::Reference,
         "exit cause" => Type::ExitCause,
         "bytes" => Type::List(Type::Plain(Plain::U8).into()),
-        "stream" => Type::Stream,
+        "stream" => Type::Stream(next(parts)?.into()),
         "library" => Type::Library(next(&mut labels)?.name.leak()),
         "untagged" => Type::Untagged(labels.zip(parts).map(field).collect()),
         "option" | "omittable" => Type::Option(next(parts)?.into()),

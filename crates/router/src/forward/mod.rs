@@ -30,7 +30,7 @@ use super::{
     budget::Budget,
     holds::{HoldTurn, Holds},
     pace::Pace,
-    table::{Route, RoutingTable},
+    table::{NamePlace, Route, RoutingTable},
     troupes::TroupeRoutes,
     written_off::{MessageKey, WrittenOff},
 };
@@ -401,7 +401,14 @@ impl Router {
                     &Why::not_run(Reason::NoSuchActor, "the message has neither an address nor a name"),
                 );
             };
-            let Some(known) = self.table.name(&name).filter(|_| !self.holds.has(&name)) else {
+            // A process sends to its own actor this way when that is stopping, which the controller may not have recorded yet. The
+            // message would come back, and could then be overtaken. The controller answers a held message after that report.
+            let is_in_origin = |known: &NamePlace| match origin {
+                FrameOrigin::Process(process) => self.table.route(known.place) == Route::Process(process),
+                _ => false,
+            };
+            let Some(known) = self.table.name(&name).filter(|known| !self.holds.has(&name) && !is_in_origin(known))
+            else {
                 return self.hold(&name, frame);
             };
             if self.table.route(known.place) == Route::Troupe {

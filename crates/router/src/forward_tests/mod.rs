@@ -436,3 +436,14 @@ async fn a_returned_ask_fails_only_at_its_asker() {
     assert_eq!(seen(world.out(W1).await), [(Kind::Returned, asker, 7), (Kind::Returned, forwarder, 8)]);
     assert_eq!(seen(world.out(W2).await), [(Kind::Failure, at(ME, 3, 1), 9)]);
 }
+
+#[tokio::test]
+async fn a_message_by_name_to_an_actor_of_the_senders_process_waits_for_the_controller() {
+    let (mut world, known) = (World::new(), NamePlace { place: at(ME, 2, 7), epoch: 3 });
+    world.router.resolved(&"n".into(), known);
+    world.take(W1, &message(Kind::Tell, at(ME, 2, 1), Direct::NONE, Some("n")));
+    assert!(world.router.held_bytes() > 0);
+    assert_eq!(world.missed().await, 1);
+    world.router.resolved(&"n".into(), known);
+    assert_eq!(world.out(W1).await[0].header.to, known.place);
+}

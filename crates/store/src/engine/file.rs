@@ -32,7 +32,8 @@ use std::{
 
 const FORMAT: u32 = 4;
 /// It is small because the kernel caches the file too, and because the comparisons of replicas fill any cache with tombstones.
-const CACHE_BYTES: usize = 8 << 20;
+/// Tests have none, so that they read the damage that they cause.
+const CACHE_BYTES: usize = if cfg!(test) { 0 } else { 8 << 20 };
 
 type Bytes = TableDefinition<'static, &'static str, &'static [u8]>;
 const HEADS: Bytes = TableDefinition::new("heads");
@@ -41,7 +42,7 @@ const META: Bytes = TableDefinition::new("meta");
 const OLD_PROMISES: TableDefinition<'_, &str, u64> = TableDefinition::new("promises");
 
 /// The save id, the time, the type and the state.
-type StoredSave = (SaveId, u64, Arc<str>, Option<StateBytes>);
+pub(super) type StoredSave = (SaveId, u64, Arc<str>, Option<StateBytes>);
 
 /// The file's description of itself at its last checkpoint.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -68,6 +69,10 @@ impl StateFile {
         let mut transaction = self.0.begin_write()?;
         transaction.set_two_phase_commit(true);
         Ok(transaction)
+    }
+
+    pub(super) fn owner(&self) -> Outcome<Option<ConventionId>> {
+        get(&self.begin()?.open_table(META)?, "owner")
     }
 
     /// Checks the owner and the format. A new or older file is brought to this format in one transaction.

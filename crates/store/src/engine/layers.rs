@@ -234,7 +234,12 @@ impl Snapshot {
 }
 
 pub(super) fn record_of(name: &Arc<str>, head: &Head, state: Option<StateBytes>) -> StateRecord {
-    StateRecord { promised: head.promised, save: save_of(name, head, state), bytes: head.bytes().unwrap_or(0) }
+    StateRecord {
+        promised: head.promised,
+        save: save_of(name, head, state),
+        bytes: head.bytes().unwrap_or(0),
+        is_placeholder: head.is_placeholder(),
+    }
 }
 
 pub(super) fn save_of(name: &Arc<str>, head: &Head, state: Option<StateBytes>) -> Option<StateSave> {

@@ -9,6 +9,8 @@
 //!   so the engine never relies on a frame that exists only in the page cache.
 //! - **EN-3.** If a committed frame is missing or damaged, the engine opens with the rest and marks the replica as lost.
 //! - **EN-4.** A clean shutdown leaves only `states.redb`.
+//! - **EN-5.** The changes in memory are bounded by bytes, also while a log is replayed.
+//! - **EN-6.** If a file is removed while the engine runs, its owner writes the files again. See [`rewrite`].
 //!
 //! `docs/decisions/0018-state-engine.md` gives the reasons for this design.
 
@@ -22,6 +24,8 @@ mod layers;
 mod log;
 mod ranges;
 mod record;
+mod rewrite;
+mod salvage;
 #[cfg(test)]
 mod tests;
 mod totals;
@@ -29,12 +33,13 @@ mod totals;
 pub(crate) use batch::Batch;
 pub use error::EngineError;
 pub(crate) use layers::{Snapshot, StatePage};
+pub(crate) use salvage::salvage;
 pub(crate) use totals::Totals;
 
 use batch::Frame;
 use checkpoint::Checkpoints;
 use file::{FileMeta, StateFile};
-use log::{Space, WriteAheadLog};
+use log::{LogLoss, Space, StoredLog, WriteAheadLog};
 use odeon_cluster::states::{Condition, ReplicaMark};
 use odeon_protocol::ConventionId;
 use odeon_sys::{clock::unix_now, medium::Medium, reserve::Loan};
@@ -42,8 +47,8 @@ use std::{mem, sync::Arc};
 
 /// A checkpoint begins when the log has this size.
 const CHECKPOINT_BYTES: u64 = 8 << 20;
-/// If the log reaches this size during a checkpoint, commits wait for the checkpoint.
-const LOG_BYTES_MAX: u64 = 64 << 20;
+/// If the log reaches this size during a checkpoint, commits wait for the checkpoint. The saves of both files are also in memory.
+const LOG_BYTES_MAX: u64 = 16 << 20;
 /// The file is compacted if the states have shrunk to half their peak, and by at least this much.
 const COMPACT_GAIN_BYTES: u64 = 1 << 20;
 /// Compaction blocks commits, so a busy replica does it only below this size.
@@ -64,30 +69,31 @@ pub(crate) struct Engine {
     /// The largest size of the states since the last compaction.
     peak_bytes: u64,
     /// Why the replica was marked as lost when it was opened.
-    loss: Option<String>,
+    loss: Option<LogLoss>,
 }
 
 impl Engine {
     /// Opens, creates or migrates the files.
     pub(crate) fn open(medium: &Medium, owner: ConventionId) -> Outcome<Self> {
+        salvage::finish(medium)?;
         let file = Arc::new(StateFile::open(medium)?);
         let mut meta = file.prepare(owner)?;
-        let mut layers = Snapshot::new(file.read()?);
-        let found = log::recover(medium, meta.id, meta.sequence, |bytes| {
-            let frame = Frame::decode(bytes)?;
-            meta.mark = frame.mark.unwrap_or(meta.mark);
-            layers.replay(frame.entries)
-        })?;
-        let loss = found.damage.or_else(|| {
-            (meta.is_open && !found.has_files).then(|| "its write-ahead log is missing after a crash".to_owned())
-        });
+        let stored = StoredLog::open(medium, meta.id, meta.sequence)?;
+        let mut layers = replay(&file, &stored, &mut meta.mark)?;
+        let loss = stored.loss(meta.is_open);
         if loss.is_some() {
             meta.mark.condition = Condition::Lost;
         }
+        meta.sequence = stored.last();
         // Until the new log exists, a crash must not be mistaken for the loss of a log.
-        (meta.sequence, meta.is_open) = (found.last, false);
+        meta.is_open = false;
         file.checkpoint(layers.freeze().iter(), Some(&meta))?;
-        let log = WriteAheadLog::create(medium, meta.id, meta.sequence, loss.is_some())?;
+        drop(layers);
+        match loss {
+            Some(_) => stored.set_aside()?,
+            None => stored.remove()?,
+        }
+        let log = WriteAheadLog::create(medium, meta.id, meta.sequence)?;
         meta.is_open = true;
         file.checkpoint([], Some(&meta))?;
         let layers = Snapshot::new(file.read()?);
@@ -107,8 +113,8 @@ impl Engine {
     }
 
     /// Returns why saves were lost, if opening found that.
-    pub(crate) fn loss(&self) -> Option<&str> {
-        self.loss.as_deref()
+    pub(crate) const fn loss(&self) -> Option<LogLoss> {
+        self.loss
     }
 
     /// Returns why checkpoints fail, if they do.
@@ -301,6 +307,32 @@ impl Engine {
         file.checkpoint([], Some(&meta))?;
         Ok(self.log.remove()?)
     }
+}
+
+/// Applies the frames of a log to the file and the mark. The last ones are returned as a layer, for the caller's checkpoint.
+///
+/// The file's sequence number is unchanged, so after a crash all frames are replayed again.
+fn replay(file: &StateFile, log: &StoredLog, mark: &mut ReplicaMark) -> Outcome<Snapshot> {
+    let mut layers = Snapshot::new(file.read()?);
+    let mut bytes_in_memory = 0;
+    for payload in log.payloads() {
+        let payload = payload?;
+        if bytes_in_memory >= CHECKPOINT_BYTES {
+            file.checkpoint(layers.freeze().iter(), None)?;
+            layers.thaw(file.read()?);
+            bytes_in_memory = 0;
+        }
+        let frame = Frame::decode(&payload)?;
+        *mark = frame.mark.unwrap_or(*mark);
+        layers.replay(frame.entries)?;
+        bytes_in_memory += payload.len() as u64;
+    }
+    Ok(layers)
+}
+
+/// Returns the cluster that the file belongs to, unless it is new.
+pub(crate) fn owner_of(medium: &Medium) -> Outcome<Option<ConventionId>> {
+    StateFile::open(medium)?.owner()
 }
 
 /// Renames the file of a replica, and returns the new name. Its log keeps its own names, so renaming the file back restores both.

@@ -2,11 +2,12 @@
 
 use super::{EngineError, Outcome};
 use odeon_cluster::states::{CopyRecord, SaveId, StateBytes, StateSave};
-use odeon_protocol::workflow::{UnixMillis, due_of};
+use odeon_protocol::workflow::{UnixMillis, due_of, is_placeholder};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
-/// Larger states are stored apart from their heads, so that listing and comparing the heads stays cheap.
+/// Larger states are stored apart from their heads, so that listing and comparing the heads stays cheap. A placeholder is
+/// always in its head, because a list has to recognize it.
 const INLINE_BYTES_MAX: usize = 256;
 
 /// Everything about a name except a large state.
@@ -46,7 +47,7 @@ pub(super) struct Entry {
 
 impl Entry {
     pub(super) fn of_save(save: &StateSave, promised: u64) -> Self {
-        let large = save.state.clone().filter(|state| state.0.len() > INLINE_BYTES_MAX);
+        let large = save.state.clone().filter(|state| state.0.len() > INLINE_BYTES_MAX && !is_placeholder(&state.0));
         let body = match (&save.state, &large) {
             (None, _) => Body::Deleted,
             (Some(state), None) => Body::Inline(state.clone()),
@@ -84,11 +85,15 @@ impl Head {
         }
     }
 
+    pub(super) fn is_placeholder(&self) -> bool {
+        matches!(&self.body, Body::Inline(state) if is_placeholder(&state.0))
+    }
+
     pub(super) const fn is_large(&self) -> bool {
         matches!(self.body, Body::Large { .. })
     }
 
-    /// Encodes the head with a checksum, because redb checks its pages only when it opens the file.
+    /// Encodes the head with a checksum, by which it can be recognized in a damaged file.
     pub(super) fn encode(&self, name: &str) -> Outcome<Vec<u8>> {
         let mut bytes = postcard::to_stdvec(self)?;
         bytes.extend(checksum(name, &bytes).to_le_bytes());

@@ -20,6 +20,8 @@ pub(crate) struct Totals {
     pub(crate) digest: u64,
     /// When the newest state was saved, in seconds since 1970.
     pub(crate) last_saved: u64,
+    /// The highest epoch of a promise or a save.
+    pub(crate) last_epoch: u64,
     tombstones: BTreeMap<u64, u64>,
     stored_bytes: u64,
 }
@@ -42,6 +44,7 @@ impl Totals {
 
     fn change(&mut self, name: &str, head: &Head, apply: fn(u64, u64) -> u64) {
         self.stored_bytes = apply(self.stored_bytes, RECORD_BYTES + name.len() as u64 + head.bytes().unwrap_or(0));
+        self.last_epoch = self.last_epoch.max(head.promised).max(head.id.epoch);
         if let Some(bytes) = head.bytes() {
             let of_type = self.by_type.entry(head.type_name.clone()).or_default();
             let states = u64::from(!PageName::is_page(name));

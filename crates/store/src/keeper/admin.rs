@@ -16,6 +16,7 @@ use odeon_protocol::{
     api::{AdoptReply, EndImportReply, ForgetReply, ShownState, StoredState, StoredStates},
     control::{Refusal, encode},
     level::DUE_INDEX_LEVEL,
+    shape::HiddenFields,
     state::hex,
     table::{PageName, has_tables},
 };
@@ -54,14 +55,15 @@ impl StateKeeper {
         }
     }
 
-    /// Returns a page of the states. `whole` includes their bytes and their names' declarations.
+    /// Returns a page of the states. `whole` includes their bytes, their names' declarations and the placeholders.
     pub async fn list(&self, after: Option<String>, whole: bool, reads_tables: bool) -> Result<StoredStates, Refusal> {
-        let (states, next) = self.page(after.map(Into::into), whole).await?;
+        let (mut states, next) = self.page_with_placeholders(after.map(Into::into), whole).await?;
+        states.retain(|listed| whole || !listed.is_placeholder);
         if !reads_tables && states.iter().flat_map(|listed| &listed.save.state).any(|state| has_tables(&state.0)) {
             let text = "an export by this version of `odeon` would lack the rows of tables. Upgrade it first";
             return Err(Refusal::new(Reason::Unsupported, text));
         }
-        let entry = |ListedState { save, bytes }: &ListedState| {
+        let entry = |ListedState { save, bytes, .. }: &ListedState| {
             let declaration = |directory: &Directory| Some(hex(&encode(&directory.name(&save.name)?.declaration)));
             StoredState {
                 name: save.name.to_string(),
@@ -78,6 +80,17 @@ impl StateKeeper {
 
     /// Returns the states after a name, and the name after which the next page begins. `whole` includes their bytes.
     pub async fn page(
+        &self,
+        after: Option<Arc<str>>,
+        whole: bool,
+    ) -> Result<(Vec<ListedState>, Option<Arc<str>>), Refusal> {
+        let (mut states, next) = self.page_with_placeholders(after, whole).await?;
+        states.retain(|listed| !listed.is_placeholder);
+        Ok((states, next))
+    }
+
+    /// Does the same as [`Self::page`], but also returns the placeholders.
+    pub async fn page_with_placeholders(
         &self,
         after: Option<Arc<str>>,
         whole: bool,
@@ -100,9 +113,9 @@ impl StateKeeper {
     }
 
     /// Returns the stored state of an actor, for `odeon state show`.
-    pub async fn show(&self, name: &str) -> Result<ShownState, Refusal> {
-        if let Some(state) = self.read(name.into()).await?.and_then(|save| save.state) {
-            return Ok(ShownState { state: hex(&state.0) });
+    pub async fn show(&self, name: &str, hidden: HiddenFields) -> Result<ShownState, Refusal> {
+        if let Some(state) = self.read(name.into()).await?.filter(StateSave::has_actor).and_then(|save| save.state) {
+            return Ok(ShownState { state: hex(&state.0), hidden });
         }
         Err(Refusal::new(
             Reason::NoSuchActor,
@@ -166,6 +179,21 @@ impl StateKeeper {
             deleted => deleted?,
         }
         Ok(ForgetReply { free: true, unknown: Some(false) })
+    }
+
+    /// Reads the record under whose epoch [`Self::forget`] can delete a state.
+    ///
+    /// An import that ends a running actor saves under a later epoch than the record has, so the record is given a new one first.
+    pub async fn record_for_deletion(&self, name: &Arc<str>) -> Result<Option<NameRecord>, Refusal> {
+        let record = self.record_without_idle_holder(name).await?;
+        let Some(NameRecord { holder: None, epoch, .. }) = record else { return Ok(record) };
+        // A state that cannot be read must still be deleted.
+        let save = self.read(name.clone()).await.ok().flatten();
+        if save.is_none_or(|save| save.id.epoch <= epoch) {
+            return Ok(record);
+        }
+        self.reserve_epoch(name, None).await?;
+        Ok(self.convention.linear_read_name(name).await?)
     }
 
     /// Deletes the state of a name that has no holder, and frees the name. Returns `false` if its actor has started meanwhile.

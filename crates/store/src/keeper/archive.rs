@@ -43,7 +43,7 @@ impl StateKeeper {
     }
 
     async fn has_own_state(&self, name: &Arc<str>) -> Result<bool, Refusal> {
-        Ok(self.read(name.clone()).await?.is_some_and(|save| save.state.is_some() && belongs_to_its_name(&save)))
+        Ok(self.read(name.clone()).await?.is_some_and(|save| save.has_actor() && belongs_to_its_name(&save)))
     }
 
     /// Reads a name's record. A deactivated actor first gives up its grant, so a holder in the result is a running actor.
@@ -75,7 +75,7 @@ impl StateKeeper {
 
     /// Returns the archived actors among one page of the states, and the name after which the next page begins.
     pub async fn archived_page(&self, after: Option<Arc<str>>) -> Result<(Vec<StateSave>, Option<Arc<str>>), Refusal> {
-        if !self.convention.directory(Directory::has_archive) {
+        if !self.convention.directory(Directory::has_archive) || self.awaits_import() {
             return Ok((Vec::new(), None));
         }
         let (states, next) = self.page(after, false).await?;

@@ -10,6 +10,7 @@ use tokio::{
     sync::{mpsc, oneshot},
     time::timeout,
 };
+use tokio_util::sync::CancellationToken;
 
 /// A replica keeps four snapshots, and one is left for backups.
 const CUTS_MAX: usize = 3;
@@ -22,20 +23,22 @@ type Read = (Vec<Arc<str>>, oneshot::Sender<PageReply>);
 pub struct OpenCuts(Arc<Mutex<BTreeMap<u64, mpsc::Sender<Read>>>>);
 
 impl OpenCuts {
-    /// Keeps a cut until it is closed or no longer read, and returns its id.
-    pub fn open(&self, mut cut: StateCut) -> Result<u64, Refusal> {
+    /// Keeps a cut until it is closed, its client is gone or it is no longer read. Returns its id.
+    pub fn open(&self, mut cut: StateCut, client_gone: CancellationToken) -> Result<u64, Refusal> {
         let (mut open, id, (sender, mut reads)) = (self.0.lock(), random(), mpsc::channel::<Read>(1));
         open.retain(|_, sender| !sender.is_closed());
         if !cut.is_consistent() {
             return Err(Refusal::new(Reason::NoQuorum, "no quorum of the state replicas is reachable"));
         }
         if open.len() >= CUTS_MAX {
-            let text = format!("{CUTS_MAX} exports are running or were interrupted just now. Try again in a minute");
+            let text = format!("{CUTS_MAX} exports are running. Try again when one has finished");
             return Err(Refusal::new(Reason::Full, text));
         }
         open.insert(id, sender);
         tokio::spawn(boxed(async move {
-            while let Ok(Some((names, reply))) = timeout(EXPIRES, reads.recv()).await {
+            while let Some(Ok(Some((names, reply)))) =
+                client_gone.run_until_cancelled(timeout(EXPIRES, reads.recv())).await
+            {
                 drop(reply.send(cut.read(&names).await.map_err(Refusal::from)));
             }
         }));

@@ -5,8 +5,8 @@ use super::{
     admin::{POLL_INTERVAL, SETTLE_WAIT},
 };
 use odeon_cluster::{
-    directory::{Declaration, Directory, NameRecord},
-    states::{SaveId, StateBytes, StateRequest, StateSave},
+    directory::{Command, Declaration, Directory, NameRecord},
+    states::{ReplicaCommand, SaveId, StateBytes, StateRequest, StateSave},
     table::{StoredTable, has_tables},
 };
 use odeon_protocol::{
@@ -30,7 +30,7 @@ pub struct Import {
     pub state: StateBytes,
     /// The declaration that starts the actor, if the name directory does not know the name.
     pub declaration: Option<Arc<Declaration>>,
-    /// Whether a running actor is killed, so that it restarts with this state.
+    /// Whether it replaces a stored state. A running actor is then killed, so that it restarts with this state.
     pub replace: bool,
     /// The epoch under which its tables were written.
     pub epoch: Option<u64>,
@@ -42,7 +42,7 @@ fn held(name: &str) -> Refusal {
 
 impl StateKeeper {
     /// Checks that a state may be imported now, and returns the record of its name.
-    async fn check_import(&self, import: &Import) -> Result<Option<NameRecord>, Refusal> {
+    pub async fn check_import(&self, import: &Import) -> Result<Option<NameRecord>, Refusal> {
         let Import { name, type_name, state, replace, epoch, .. } = import;
         let has_own_pages =
             || StoredTable::ids(&state.0).is_some_and(|ids| ids.iter().all(|id| Some(id.epoch) == *epoch));
@@ -63,8 +63,17 @@ impl StateKeeper {
             ));
         }
         // While the store awaits an import, no holder can have loaded a state.
-        if record.as_ref().is_some_and(|record| record.holder.is_some()) && !replace && !self.awaits_import() {
+        if *replace || self.awaits_import() {
+            return Ok(record);
+        }
+        if record.as_ref().is_some_and(|record| record.holder.is_some()) {
             return Err(held(name));
+        }
+        let stored = self.read(name.clone()).await?.filter(StateSave::has_actor).and_then(|save| save.state);
+        if stored.is_some_and(|stored| stored != *state) {
+            let text =
+                format!("{name}: its stored state, which may be newer, would be lost. Use --replace to overwrite it");
+            return Err(Refusal::new(Reason::Taken, text));
         }
         Ok(record)
     }
@@ -81,7 +90,8 @@ impl StateKeeper {
 
     /// Stores a state whose pages have been written. It is never repeated under a later epoch, because they may have been swept by then.
     async fn import_once(&self, import: Import, epoch: u64) -> Result<ImportReply, Refusal> {
-        let Import { name, type_name, state, declaration, .. } = import;
+        let Import { name, type_name, state, .. } = import;
+        self.end_holder_before(&name, epoch).await?;
         // For the same reason, the number is below that of a deletion under this epoch.
         let id = SaveId { epoch, number: 1 };
         let save = StateSave { name: name.clone(), id, type_name, at: unix_now(), state: Some(state) };
@@ -93,19 +103,26 @@ impl StateKeeper {
             _ => why,
         })?;
         let record = self.convention.linear_read_name(&name).await?;
-        if let Some(earlier) = record.as_ref().filter(|record| record.epoch < epoch) {
-            if let Some(holder) = earlier.holder {
-                self.kill(&name, holder).await?;
-            }
-            // A later deletion uses the record's epoch, so that must not be below the state's.
-            self.reserve_epoch(&name, declaration).await?;
+        if let Some(holder) = record.as_ref().filter(|record| record.epoch < epoch).and_then(|record| record.holder) {
+            self.kill(&name, holder).await?;
         }
-        Ok(ImportReply { imported: name.to_string(), named: record.is_some(), warning: None })
+        Ok(ImportReply { imported: name.to_string(), named: record.is_some() })
     }
 
     /// Stores a state for the next instance of a name.
     pub async fn import(&self, import: Import) -> Result<ImportReply, Refusal> {
-        let mut record = self.check_import(&import).await?;
+        let record = self.check_import(&import).await?;
+        // The declaration is unknown until the type is deployed. The actor is then archived, because its name can start it.
+        let is_archived = import.declaration.is_none()
+            && import.name.split_once('/').is_some_and(|(type_name, _)| *type_name == *import.type_name);
+        if is_archived && !self.convention.directory(Directory::has_archive) {
+            self.convention.propose(Command::Replicas(ReplicaCommand::OpenArchive)).await?;
+        }
+        let reply = self.write_import(import, record).await?;
+        Ok(ImportReply { named: reply.named || is_archived, ..reply })
+    }
+
+    async fn write_import(&self, import: Import, mut record: Option<NameRecord>) -> Result<ImportReply, Refusal> {
         if let Some(epoch) = import.epoch {
             return self.import_once(import, epoch).await;
         }
@@ -117,6 +134,9 @@ impl StateKeeper {
                 (None, Some(record)) => record.epoch.max(self.convention.directory(Directory::epoch)),
                 (None, None) => self.convention.directory(Directory::epoch),
             };
+            if replace {
+                self.end_holder_before(&name, epoch).await?;
+            }
             match self.write(&name, epoch, type_name.clone(), Some(state.clone())).await {
                 Err(why) if why.reason == Reason::Fenced && replace => continue,
                 written => written?,
@@ -125,10 +145,10 @@ impl StateKeeper {
             // An earlier instance cannot save any more, but it would still answer from its memory.
             match record.as_ref().filter(|record| record.epoch < epoch).and_then(|record| record.holder) {
                 Some(holder) => self.kill(&name, holder).await?,
-                None => return Ok(ImportReply { imported: name.to_string(), named: record.is_some(), warning: None }),
+                None => return Ok(ImportReply { imported: name.to_string(), named: record.is_some() }),
             }
             if self.convention.linear_read_name(&name).await?.is_some_and(|record| record.epoch > epoch) {
-                return Ok(ImportReply { imported: name.to_string(), named: true, warning: None });
+                return Ok(ImportReply { imported: name.to_string(), named: true });
             }
         }
         Err(Refusal::new(
@@ -137,20 +157,48 @@ impl StateKeeper {
         ))
     }
 
+    /// Makes sure that no instance with a lower epoch outlives the next save, even if this agent dies right after that save.
+    ///
+    /// If the holder's host confirms the kill, this does not wait for the release of the name. The next message would otherwise start
+    /// another instance before the save.
+    async fn end_holder_before(&self, name: &Arc<str>, epoch: u64) -> Result<(), Refusal> {
+        let record = self.convention.linear_read_name(name).await?;
+        let Some(holder) = record.filter(|record| record.epoch < epoch).and_then(|record| record.holder) else {
+            return Ok(());
+        };
+        if self.send_kill(holder).await || self.until_released(name, holder).await? {
+            return Ok(());
+        }
+        Err(Refusal::new(Reason::Deadline, format!("{name}: its actor has not stopped, so the state was not imported")))
+    }
+
     /// Kills the holder of a name, and waits until it has released the name.
     async fn kill(&self, name: &Arc<str>, holder: Direct) -> Result<(), Refusal> {
-        let (began, end) = (Instant::now(), PeerRequest::End { target: Address::Direct(holder), kill: true });
-        // If its host is down, the name is released when the lease expires.
-        _ = self.convention.call(holder.node, end, SETTLE_WAIT).await;
+        self.send_kill(holder).await;
+        if self.until_released(name, holder).await? {
+            return Ok(());
+        }
+        Err(Refusal::new(
+            Reason::Deadline,
+            format!("{name}: the state was imported, but its old actor has not stopped"),
+        ))
+    }
+
+    /// Returns whether the holder's host has answered. If it is down, the name is released when its lease expires.
+    async fn send_kill(&self, holder: Direct) -> bool {
+        let end = PeerRequest::End { target: Address::Direct(holder), kill: true };
+        self.convention.call(holder.node, end, SETTLE_WAIT).await.is_ok()
+    }
+
+    /// Returns whether the holder has released the name in time.
+    async fn until_released(&self, name: &Arc<str>, holder: Direct) -> Result<bool, Refusal> {
+        let began = Instant::now();
         while self.convention.linear_read_name(name).await?.is_some_and(|record| record.holder == Some(holder)) {
             if began.elapsed() >= SETTLE_WAIT {
-                return Err(Refusal::new(
-                    Reason::Deadline,
-                    format!("{name}: the state was imported, but its old actor has not stopped"),
-                ));
+                return Ok(false);
             }
             sleep(POLL_INTERVAL).await;
         }
-        Ok(())
+        Ok(true)
     }
 }

@@ -15,6 +15,7 @@ mod sweeper;
 pub use archive::KnownName;
 pub use cuts::OpenCuts;
 pub use import::Import;
+pub use rows::RowQuery;
 
 use crate::{
     PostgresUrl, StateCut, StoreError, StoreMetrics, StoreStatus,
@@ -151,6 +152,11 @@ impl StateKeeper {
     /// Asks every replica for its condition. Returns `None` if the built-in store is not in use.
     pub async fn status(&self) -> Option<StoreStatus> {
         if self.has_replicas() { Some(observe::status(&self.convention).await) } else { None }
+    }
+
+    /// Returns when the newest state on this host's replica was saved, in seconds since 1970, or 0 without a replica.
+    pub fn last_saved(&self) -> u64 {
+        self.replica.last_saved()
     }
 
     /// Returns why this host's replica keeps it from being ready.

@@ -7,21 +7,28 @@ use odeon_protocol::{
     api::{Page, TableRow},
     control::Refusal,
     limits::STATE_PAGE_BYTES,
+    shape::HiddenFields,
 };
 use std::ops::Bound;
 
 const ROWS_DEFAULT: usize = 100;
 const ROWS_MAX: usize = 1000;
 
+/// Which rows of an actor to list.
+#[derive(Debug)]
+pub struct RowQuery {
+    /// It may be omitted if the actor has only one table.
+    pub table: Option<String>,
+    /// A key as a person has typed it.
+    pub after: Option<String>,
+    /// The largest number of rows.
+    pub limit: Option<usize>,
+}
+
 impl StateKeeper {
     /// Returns the rows after a key, without waking their actor. A page also ends at a megabyte, and before lost rows.
-    pub async fn rows(
-        &self,
-        name: &str,
-        table: Option<&str>,
-        after: Option<&str>,
-        limit: Option<usize>,
-    ) -> Result<Page<TableRow>, Refusal> {
+    pub async fn rows(&self, name: &str, query: RowQuery, hidden: &HiddenFields) -> Result<Page<TableRow>, Refusal> {
+        let RowQuery { table, after, limit } = query;
         let failed = |reason, why: &str| Refusal::new(reason, format!("{name}: {why}"));
         let save = self.read(name.into()).await?.filter(|save| save.state.is_some());
         let save = save
@@ -29,9 +36,10 @@ impl StateKeeper {
         let (pages, state) = self.pages_of(&save).ok_or_else(|| failed(Reason::Unsupported, NO_TABLES))?;
         let tables =
             StoredTable::fields(state).map_err(|why| failed(Reason::Decode, &format!("one of its tables {why}")))?;
-        let table = choose(&tables, table).ok_or_else(|| failed(Reason::Unsupported, &describe_choice(&tables)))?;
+        let table =
+            choose(&tables, table.as_deref()).ok_or_else(|| failed(Reason::Unsupported, &describe_choice(&tables)))?;
         let format = RowFormat::new(table);
-        let after = after.map(|key| format.parse_typed_key(key)).transpose();
+        let after = after.map(|key| format.parse_typed_key(&key)).transpose();
         let start =
             after.map_err(|why| failed(Reason::Decode, &why.to_string()))?.map_or(Bound::Unbounded, Bound::Excluded);
         let mut walk = TableWalk::new(&pages, table, KeyRange::new((start, Bound::Unbounded)));
@@ -45,7 +53,7 @@ impl StateKeeper {
                 Err(_) => break,
             };
             bytes += rows.iter().map(|(key, row)| Row::stored_size(key, Some(row))).sum::<usize>();
-            items.extend(rows.iter().take(limit + 1).map(|(key, row)| format.show(key, row)));
+            items.extend(rows.iter().take(limit + 1).map(|(key, row)| format.show(&table.name, key, row, hidden)));
         }
         items.truncate(limit);
         Ok(Page { next: items.last().map(|row| row.key.to_string()), ..Page::whole(items) })

@@ -109,6 +109,7 @@ impl SweepStore for Sweeper {
     }
 
     fn tables_of(&self, state: &StateBytes) -> Option<Vec<TableId>> {
-        StoredTable::ids(&state.0)
+        // The instance that has saved a placeholder may still save the tables that its `started` hook has filled.
+        StoredTable::ids(&state.0).filter(|_| !odeon_cluster::workflow::is_placeholder(&state.0))
     }
 }

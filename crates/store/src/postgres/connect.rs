@@ -73,13 +73,20 @@ impl Connector {
         Err(PostgresFault::combine(&faults))
     }
 
-    async fn try_address(&self, server: &Server, address: &Address) -> Outcome<Session> {
-        let (first, fallback) = match (address, self.url.settings.tls.mode) {
+    fn mode(&self, address: &Address) -> SslMode {
+        match address {
+            Address::Tcp(address) => self.url.settings.tls.mode(address.ip()),
             // Postgres has no TLS on Unix sockets, and libpq ignores `sslmode` for them.
-            (Address::Unix(_), _) | (_, SslMode::Disable) => (Encryption::Disable, None),
-            (_, SslMode::Allow) => (Encryption::Disable, Some(Encryption::Prefer)),
-            (_, SslMode::Prefer) => (Encryption::Prefer, Some(Encryption::Disable)),
-            (_, SslMode::Require | SslMode::VerifyCa | SslMode::VerifyFull) => (Encryption::Require, None),
+            Address::Unix(_) => SslMode::Disable,
+        }
+    }
+
+    async fn try_address(&self, server: &Server, address: &Address) -> Outcome<Session> {
+        let (first, fallback) = match self.mode(address) {
+            SslMode::Disable => (Encryption::Disable, None),
+            SslMode::Allow => (Encryption::Disable, Some(Encryption::Prefer)),
+            SslMode::Prefer => (Encryption::Prefer, Some(Encryption::Disable)),
+            SslMode::Require | SslMode::VerifyCa | SslMode::VerifyFull => (Encryption::Require, None),
         };
         let session = match (self.log_in(server, address, first).await, fallback) {
             (Err(fault), Some(fallback)) if fault.kind == FaultKind::Encryption => {
@@ -100,10 +107,11 @@ impl Connector {
     async fn log_in(&self, server: &Server, address: &Address, encryption: Encryption) -> Outcome<Session> {
         let settings = &self.url.settings;
         let socket = address.open(&settings.socket).await?;
+        let mode = self.mode(address);
         let read_files = {
             let (settings, server) = (settings.clone(), server.clone());
             move || {
-                let tls = (encryption != Encryption::Disable).then(|| settings.tls.client_config(&server.host));
+                let tls = (encryption != Encryption::Disable).then(|| settings.tls.client_config(&server.host, mode));
                 (settings.login(&server), tls)
             }
         };

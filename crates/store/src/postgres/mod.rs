@@ -54,7 +54,6 @@ impl PostgresStore {
         convention: ConventionHandle,
         metrics: Arc<StoreMetrics>,
     ) -> Result<Arc<Self>, StoreError> {
-        url.settings.tls.warn_of_missing_roots();
         let database = Arc::new(Database::new(url, convention));
         let probe = async {
             let turn = database.turn().await?;

@@ -6,7 +6,10 @@ use super::{
     session::{Isolation, Session},
 };
 use crate::postgres_fault::{Outcome, PostgresFault};
-use odeon_cluster::states::{ListedState, SaveId, StateSave};
+use odeon_cluster::{
+    states::{ListedState, SaveId, StateSave},
+    workflow::{PLACEHOLDER_PREFIX_BYTES, is_placeholder},
+};
 use odeon_protocol::limits::STATE_PAGE_BYTES;
 use odeon_sys::clock::random;
 use std::collections::BTreeMap;
@@ -63,7 +66,7 @@ pub(super) const SAVE: &str = save!(", due", ", $7", ", due = excluded.due", unl
 pub(super) const SAVE_WITHOUT_DUE: &str = save!("", "", "", unless_purged!());
 
 const PAGE: &str = "
-    SELECT name, epoch, number, type, saved, CASE WHEN $2 THEN state END, bytes FROM (
+    SELECT name, epoch, number, type, saved, CASE WHEN $2 THEN state END, bytes, substring(state FOR $4) FROM (
         SELECT *, sum(bytes) OVER (ORDER BY name) - bytes AS before FROM (
             SELECT *, length(state)::bigint AS bytes FROM odeon_states WHERE name > $1 AND state IS NOT NULL ORDER BY name LIMIT 2000
         ) AS next
@@ -171,8 +174,14 @@ impl<'a> SaveColumns<'a> {
 /// Lists the next states after a name, in the current transaction. It includes their bytes if `whole` is set.
 pub(super) async fn page(session: &Session, after: &str, whole: bool) -> Outcome<Vec<ListedState>> {
     let most = STATE_PAGE_BYTES as i64;
-    let rows = session.query(PAGE, &[(&after, Type::TEXT), (&whole, Type::BOOL), (&most, Type::INT8)]).await?;
-    rows.iter().map(|row| Ok(ListedState { save: save_of(row)?, bytes: number(row, 6)? })).collect()
+    let prefix = PLACEHOLDER_PREFIX_BYTES as i32;
+    let rows = session
+        .query(PAGE, &[(&after, Type::TEXT), (&whole, Type::BOOL), (&most, Type::INT8), (&prefix, Type::INT4)])
+        .await?;
+    let listed = |row: &Row| {
+        Ok(ListedState { save: save_of(row)?, bytes: number(row, 6)?, is_placeholder: is_placeholder(row.try_get(7)?) })
+    };
+    rows.iter().map(listed).collect()
 }
 
 pub(super) fn number(row: &Row, column: usize) -> Outcome<u64> {

@@ -84,8 +84,11 @@ async fn follow_directory(replica: &Replica) {
         if let Some(view) = view.filter(|view| *view != *replica.view.borrow()) {
             if view.has(me) || replica.writer.is_started() {
                 let followed = view.clone();
-                // A failure is logged and reported, and the replica retries with its next piece of work.
-                _ = replica.writer.run(move |local| local.follow(followed)).await;
+                // Any other failure is logged and reported, and the replica retries with its next piece of work.
+                if let Err(ReplicaError::NoThread(_)) = replica.writer.run(move |local| local.follow(followed)).await {
+                    sleep(RETRY_DELAY_MAX).await;
+                    continue;
+                }
             }
             replica.view.send_replace(view);
         }

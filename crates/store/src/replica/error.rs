@@ -12,6 +12,8 @@ pub(super) enum ReplicaError {
     Files { file: PathBuf, error: EngineError },
     #[error("the replica's files are not open")]
     NotOpen,
+    #[error("its thread cannot be started: {0}. Raise the limit on processes, or free up memory")]
+    NoThread(String),
     #[error("it has no replica")]
     NoReplica,
     #[error("the agent is stopping")]

@@ -23,6 +23,8 @@ const REOPEN_DELAY: Duration = Duration::from_millis(500);
 const REOPEN_DELAY_MAX: Duration = Duration::from_secs(16);
 /// The interval at which a disk is tested after a failed write.
 const PROBE_INTERVAL: Duration = Duration::from_millis(500);
+/// The replica checks at most this often that its files still exist.
+const FILE_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// A replica is idle after this long without a change.
 const IDLE_AFTER: Duration = Duration::from_secs(1);
 const SNAPSHOTS_MAX: usize = 4;
@@ -54,6 +56,8 @@ pub(super) struct Summary {
     pub(super) report: ReplicaReport,
     pub(super) changed_at: Time,
     pub(super) failed_writes: u64,
+    /// When the newest state was saved, in seconds since 1970.
+    pub(super) last_saved: u64,
 }
 
 /// Identifies the files and the number that a merge is for. Its results are refused if either has changed.
@@ -77,6 +81,7 @@ pub(super) struct LocalReplica {
     fault: Option<Fault>,
     failed_writes: u64,
     changed_at: Time,
+    next_file_check: Time,
     snapshots: BTreeMap<u64, (Snapshot, Time)>,
     purge: Option<Purge>,
 }
@@ -116,6 +121,7 @@ impl LocalReplica {
             fault: None,
             failed_writes: 0,
             changed_at: now(),
+            next_file_check: now(),
             snapshots: BTreeMap::new(),
             purge: None,
         }
@@ -275,9 +281,7 @@ impl LocalReplica {
             } else {
                 "its files are an old copy"
             };
-            tracing::warn!(
-                "this host's state replica has lost data, because {cause}. It will be refilled from the others"
-            );
+            tracing::warn!("this host's state replica has lost data, because {cause}. {}", self.remedy());
         }
         self.is_current = true;
         let opening = Opening { number: self.view.copies.number, watermark: mark.watermark };
@@ -304,19 +308,43 @@ impl LocalReplica {
             Err(EngineError::OtherConvention(other)) => {
                 self.set_aside(&format!("left-{other}"), "it belongs to another cluster").map(|()| open())?
             }
-            Err(error @ EngineError::Damaged(_)) => self.set_aside("damaged", &error.to_string()).map(|()| open())?,
+            Err(error @ EngineError::Damaged(_)) => self.replace_damaged(&error).map(|()| open())?,
             opened => opened,
         };
         let engine = opened.map_err(|error| self.note_fault(&error))?;
         if let Some(loss) = engine.loss() {
-            tracing::error!(
-                "this host's state replica has lost data, because {loss}. It will be refilled from the others"
-            );
+            tracing::error!("this host's state replica has lost data, because {loss}. {}", self.remedy());
         }
         *self.metrics.states.lock() = engine.totals().by_type.clone();
         (self.fault, self.is_current, self.opening, self.openings) = (None, false, None, self.openings + 1);
         self.purge = None;
         Ok(self.engine.insert(engine).mark())
+    }
+
+    fn is_only_replica(&self) -> bool {
+        self.view.copies.now == [self.me]
+    }
+
+    fn remedy(&self) -> &'static str {
+        match self.is_only_replica() {
+            true => "It is the only replica, so durable actors wait. Run `odeon doctor`",
+            false => "It will be refilled from the others",
+        }
+    }
+
+    /// Continues with an empty file, or with the readable states if no other replica has them.
+    fn replace_damaged(&mut self, damage: &EngineError) -> Result<(), ReplicaError> {
+        // Without a directory, it is not known whether this is the last copy.
+        if self.view.copies.number == 0 {
+            return Err(self.note_fault(damage));
+        }
+        if !self.is_only_replica() {
+            return self.set_aside("damaged", &damage.to_string());
+        }
+        let salvaged = guarded(|| engine::salvage(&self.medium, self.convention, self.view.record.generation.number));
+        let file = salvaged.map_err(|error| self.note_fault(&error))?;
+        tracing::error!(file, %damage, "the damaged file was set aside, and its readable states were kept. {}", self.remedy());
+        Ok(())
     }
 
     fn set_aside(&mut self, label: &str, why: &str) -> Result<(), ReplicaError> {
@@ -343,7 +371,7 @@ impl LocalReplica {
             let engine = self.engine.take();
             _ = catch_unwind(AssertUnwindSafe(|| drop(engine)));
         }
-        if is_damaged && let Err(why) = self.set_aside("damaged", &error.to_string()) {
+        if is_damaged && let Err(why) = self.replace_damaged(error) {
             return why;
         }
         self.note_fault(error)
@@ -380,7 +408,12 @@ impl LocalReplica {
         {
             (fault.retry_at, fault.awaits_space) = (now(), false);
         }
+        if self.fault.is_none() && now() >= self.next_file_check {
+            self.next_file_check = now() + FILE_CHECK_INTERVAL;
+            _ = self.replace_removed_files();
+        }
         if self.fault.as_ref().is_some_and(|fault| now() >= fault.retry_at)
+            && self.replace_removed_files().is_ok()
             && self.open().is_ok()
             && self.with_engine(Engine::probe).is_ok()
         {
@@ -394,6 +427,20 @@ impl LocalReplica {
             let is_idle = now().since(self.changed_at) >= IDLE_AFTER;
             _ = self.with_engine(|engine| engine.maintain(is_idle));
         }
+    }
+
+    /// Writes the files again if one of them was removed (EN-6).
+    fn replace_removed_files(&mut self) -> Result<(), ReplicaError> {
+        if !self.engine.as_ref().is_some_and(Engine::lacks_a_file) {
+            return Ok(());
+        }
+        let owner = self.convention;
+        self.with_engine(|engine| engine.rewrite(owner))?;
+        self.snapshots.clear();
+        self.engine = None;
+        self.fault = None;
+        tracing::warn!("a file of this host's state replica was removed, and has been written again without loss");
+        self.open().map(drop)
     }
 
     pub(super) fn summary(&self) -> Summary {
@@ -417,10 +464,12 @@ impl LocalReplica {
                 ..report
             };
         }
-        Summary { report, changed_at: self.changed_at, failed_writes: self.failed_writes }
+        let last_saved = self.engine.as_ref().map_or(0, |engine| engine.totals().last_saved);
+        Summary { report, changed_at: self.changed_at, failed_writes: self.failed_writes, last_saved }
     }
 
     pub(super) fn close(&mut self) {
+        _ = self.replace_removed_files();
         self.snapshots.clear();
         if let Some(Err(error)) = self.engine.take().map(|engine| guarded(|| engine.close())) {
             tracing::warn!(%error, "the state replica keeps its write-ahead log, which the next start will replay");
@@ -433,6 +482,48 @@ mod tests {
     use super::*;
     use odeon_cluster::states::SaveId;
     use odeon_sys::medium::SimulatedDisk;
+
+    #[test]
+    fn a_file_that_is_removed_from_a_running_replica_is_written_again() {
+        let id = SaveId { epoch: 1, number: 1 };
+        let save = |size: usize| StateSave {
+            name: size.to_string().into(),
+            id,
+            type_name: "t".into(),
+            at: 5,
+            state: Some(vec![7; size].into()),
+        };
+        for (file, stops) in (0..3).flat_map(|file| [(file, false), (file, true)]) {
+            let folder = tempfile::tempdir().unwrap();
+            let medium = Medium::File(folder.path().join("states.redb"));
+            let start = || LocalReplica::new(medium.clone(), NodeId(1), ConventionId(1), Arc::default());
+            let mark = ReplicaMark { condition: Condition::Complete, generation: 3, watermark: 4 };
+            let mut replica = start();
+            for size in [1, 100_000] {
+                replica.close();
+                replica.open().unwrap();
+                replica.with_engine(|engine| engine.commit(|batch| batch.copy(&save(size)))).unwrap();
+            }
+            replica.with_engine(|engine| engine.set_mark(mark)).unwrap();
+            let digest = replica.summary().report.digest;
+            let mut names = medium.siblings();
+            names.sort();
+            medium.sibling(&names[file]).remove().unwrap();
+
+            if stops {
+                replica.close();
+            } else {
+                replica.maintain();
+            }
+            drop(replica);
+            let mut replica = start();
+            assert_eq!(replica.open().unwrap(), mark, "{}", names[file]);
+            assert_eq!(replica.summary().report.digest, digest);
+            let page = replica.with_engine(|engine| engine.snapshot().page(None, false)).unwrap();
+            assert!(page.into_iter().filter_map(|(_, record)| record.save).eq([1, 100_000].map(save)));
+            assert_eq!(medium.siblings().len(), 3);
+        }
+    }
 
     #[test]
     fn a_large_purge_is_spread_over_several_turns() {

@@ -168,6 +168,10 @@ impl Replica {
         }
     }
 
+    pub(super) fn last_saved(&self) -> u64 {
+        self.writer.summary().last_saved
+    }
+
     /// Returns why this host should not be reported as ready. While it is starting, it also waits to be filled and to catch up.
     pub(super) fn waits_for(&self, is_starting: bool) -> Option<String> {
         if !self.convention.directory(|directory| directory.replicas().has(self.convention.me())) {

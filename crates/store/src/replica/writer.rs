@@ -11,7 +11,7 @@ use odeon_protocol::Time;
 use odeon_sys::{clock::now, medium::Medium, queue::Queue, task::boxed};
 use parking_lot::Mutex;
 use std::{
-    mem,
+    io, mem,
     sync::{Arc, mpsc},
     thread,
     time::Duration,
@@ -41,6 +41,7 @@ pub(super) struct Writer {
     state: Mutex<WriterState>,
     shared: Arc<Mutex<Published>>,
     closed: CancellationToken,
+    new_thread: fn() -> thread::Builder,
 }
 
 enum WriterState {
@@ -59,7 +60,7 @@ struct Published {
 impl Writer {
     pub(super) fn new(local: LocalReplica) -> Self {
         let state = Mutex::new(WriterState::NotStarted(Box::new(local)));
-        Self { state, shared: Arc::default(), closed: CancellationToken::new() }
+        Self { state, shared: Arc::default(), closed: CancellationToken::new(), new_thread: thread::Builder::new }
     }
 
     /// Returns a token that is cancelled by [`Self::close`].
@@ -83,9 +84,9 @@ impl Writer {
 
     pub(super) async fn answer(&self, number: u64, requests: Vec<StateRequest>) -> StateAnswers {
         let (count, (reply, answers)) = (requests.len(), oneshot::channel());
-        self.send(Work::Answer(Requests { number, requests }, reply));
-        let stopping = |_| vec![StateReply::Failed(ReplicaError::Stopping.to_string()); count];
-        answers.await.unwrap_or_else(|error| StateAnswers::Replies { is_whole: false, replies: stopping(error) })
+        let why = self.send(Work::Answer(Requests { number, requests }, reply)).err().unwrap_or(ReplicaError::Stopping);
+        let failed = || vec![StateReply::Failed(why.to_string()); count];
+        answers.await.unwrap_or_else(|_| StateAnswers::Replies { is_whole: false, replies: failed() })
     }
 
     pub(super) async fn run<T: Send + 'static>(
@@ -96,7 +97,7 @@ impl Writer {
         self.send(Work::Run(Box::new(move |local| {
             let result = job(local);
             Box::new(move || drop(reply.send(result)))
-        })));
+        })))?;
         outcome.await.unwrap_or_else(|_| Err(ReplicaError::Stopping))
     }
 
@@ -108,13 +109,26 @@ impl Writer {
         _ = closed.await;
     }
 
-    fn send(&self, work: Work) {
+    /// Starts the thread if it does not run yet. If that fails, the next call tries again.
+    fn send(&self, work: Work) -> Result<(), ReplicaError> {
         let mut state = self.state.lock();
-        *state = match mem::replace(&mut *state, WriterState::Closed) {
-            WriterState::NotStarted(local) => Worker { local: *local, shared: self.shared.clone() }.start(),
-            started => started,
-        };
+        if let WriterState::NotStarted(local) = &*state {
+            let start = Worker::prepare(local.medium(), (self.new_thread)());
+            let (started, worker) = start.map_err(|error| self.note_no_thread(&error))?;
+            if let WriterState::NotStarted(local) = mem::replace(&mut *state, started) {
+                drop(worker.send(Worker { local: *local, shared: self.shared.clone() }));
+            }
+        }
         state.send(work);
+        Ok(())
+    }
+
+    fn note_no_thread(&self, error: &io::Error) -> ReplicaError {
+        let why = ReplicaError::NoThread(error.to_string());
+        if self.shared.lock().summary.report.fault.replace(why.to_string()).is_none() {
+            tracing::error!(%why, "failed to start this host's state replica; retrying");
+        }
+        why
     }
 }
 
@@ -135,20 +149,24 @@ struct Worker {
 }
 
 impl Worker {
-    fn start(self) -> WriterState {
-        if let Medium::Simulated(_) = self.local.medium() {
+    /// Starts a thread or a task that runs the worker which it is sent.
+    fn prepare(medium: &Medium, thread: thread::Builder) -> io::Result<(WriterState, oneshot::Sender<Self>)> {
+        let (sender, worker) = oneshot::channel::<Self>();
+        if let Medium::Simulated(_) = medium {
             let queue = Arc::<Queue<Work>>::default();
-            tokio::spawn(boxed(self.run_task(queue.clone())));
-            return WriterState::Task(queue);
+            let state = WriterState::Task(queue.clone());
+            tokio::spawn(boxed(async move {
+                if let Ok(worker) = worker.await {
+                    worker.run_task(queue).await;
+                }
+            }));
+            return Ok((state, sender));
         }
         let (works, queue) = mpsc::channel();
-        match thread::Builder::new().name("odeon-states".into()).spawn(move || self.run_thread(&queue)) {
-            Ok(_) => WriterState::Thread(works),
-            Err(error) => {
-                tracing::error!(%error, "the thread of the state replica cannot be started. Restart the agent");
-                WriterState::Closed
-            }
-        }
+        thread
+            .name("odeon-states".into())
+            .spawn(move || worker.blocking_recv().map(|worker| worker.run_thread(&queue)))?;
+        Ok((WriterState::Thread(works), sender))
     }
 
     fn run_thread(mut self, queue: &mpsc::Receiver<Work>) {
@@ -224,5 +242,24 @@ impl Worker {
 
     fn publish(&self, is_busy: bool) {
         *self.shared.lock() = Published { summary: self.local.summary(), busy_since: is_busy.then(now) };
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use odeon_protocol::{ConventionId, NodeId};
+
+    #[tokio::test]
+    async fn a_thread_that_cannot_start_is_a_fault_until_a_later_attempt_succeeds() {
+        let folder = tempfile::tempdir().unwrap();
+        let medium = Medium::File(folder.path().join("states.redb"));
+        let mut writer = Writer::new(LocalReplica::new(medium, NodeId(1), ConventionId(1), Arc::default()));
+        writer.new_thread = || thread::Builder::new().stack_size(1 << 60);
+        assert!(matches!(writer.run(|_| Ok(())).await, Err(ReplicaError::NoThread(_))));
+        assert!(writer.summary().report.fault.unwrap().contains("thread"));
+        writer.new_thread = thread::Builder::new;
+        assert_eq!((writer.run(|_| Ok(7)).await, writer.summary().report.fault), (Ok(7), None));
+        writer.close().await;
     }
 }

@@ -1,18 +1,22 @@
 //! Abstracts over files on a real disk and files in a simulation's memory.
 
+mod on_disk;
 mod simulated;
+mod verified;
 
 pub use simulated::SimulatedDisk;
 
 use crate::reserve::Allowance;
-use redb::{BackendError, Builder, Database, DatabaseError, StorageBackend, backends::FileBackend};
+use on_disk::OnDisk;
+use redb::{Builder, Database, DatabaseError, StorageBackend, StorageError, backends::FileBackend};
 use std::{
     fs::{self, File, OpenOptions},
     io,
-    ops::Bound,
     os::unix::fs::OpenOptionsExt,
+    panic::{AssertUnwindSafe, catch_unwind},
     path::{Path, PathBuf},
 };
+use verified::Verified;
 
 /// A file on a real or a simulated disk.
 #[derive(Clone, Debug)]
@@ -32,7 +36,7 @@ impl Medium {
         }
     }
 
-    /// Opens the database and checks all of it, even after a clean shutdown. Corruption on the disk would otherwise go unnoticed.
+    /// Opens or creates the database. All of it is checked now, even after a clean shutdown, and each page again whenever it is read.
     pub fn open(&self, cache_bytes: usize) -> Result<Database, DatabaseError> {
         self.open_database(cache_bytes, None)
     }
@@ -43,13 +47,39 @@ impl Medium {
     }
 
     fn open_database(&self, cache_bytes: usize, allowance: Option<Allowance>) -> Result<Database, DatabaseError> {
+        if self.size().is_none_or(|size| size == 0) {
+            self.create_database()?;
+        }
+        // redb may panic on a damaged header or page.
+        let panicked = |_| Err(StorageError::Corrupted("reading it panicked".to_owned()).into());
+        catch_unwind(AssertUnwindSafe(|| self.open_in_place(cache_bytes, allowance))).unwrap_or_else(panicked)
+    }
+
+    /// A database gets its name only when it is complete, because redb refuses a file whose creation was interrupted.
+    fn create_database(&self) -> Result<(), DatabaseError> {
+        let draft = self.sibling(&format!("{}.empty", self.name()));
+        if draft.size().is_some() {
+            draft.remove()?;
+        }
+        draft.open_in_place(0, None)?.close()?;
+        Ok(draft.replace(self)?)
+    }
+
+    fn open_in_place(&self, cache_bytes: usize, allowance: Option<Allowance>) -> Result<Database, DatabaseError> {
         let mut builder = Builder::new();
         builder.set_check_integrity_on_open(true).set_cache_size(cache_bytes);
+        let file: Box<dyn StorageBackend> = match self {
+            Self::File(path) => Box::new(OnDisk { file: FileBackend::new(private(path)?)?, allowance }),
+            Self::Simulated(disk) => Box::new(disk.clone()),
+        };
+        builder.create_with_backend(Verified::new(file))
+    }
+
+    /// Returns the name of the file in its folder.
+    pub fn name(&self) -> String {
         match self {
-            Self::File(path) => {
-                builder.create_with_backend(OnDisk { file: FileBackend::new(private(path)?)?, allowance })
-            }
-            Self::Simulated(disk) => builder.create_with_backend(disk.clone()),
+            Self::File(path) => path.file_name().unwrap_or_default().to_string_lossy().into_owned(),
+            Self::Simulated(disk) => disk.name().to_owned(),
         }
     }
 
@@ -108,10 +138,7 @@ impl Medium {
 
     /// Puts the file in the place of another one in the same folder, durably.
     pub fn replace(&self, other: &Self) -> io::Result<()> {
-        match other {
-            Self::File(path) => self.rename(&path.file_name().unwrap_or_default().to_string_lossy()),
-            Self::Simulated(disk) => self.rename(disk.name()),
-        }
+        self.rename(&other.name())
     }
 
     /// Removes the file.
@@ -134,82 +161,4 @@ fn sync_folder(path: &Path) -> io::Result<()> {
 /// Opens a file, or creates it so that only its owner can read it. One such file contains the key of the certificate authority.
 fn private(path: &Path) -> io::Result<File> {
     OpenOptions::new().create(true).truncate(false).read(true).write(true).mode(0o600).open(path)
-}
-
-/// A file for which a failed sync is fatal, even if the error is only that the disk is full. The kernel may have discarded the unwritten
-/// data, so a second sync could succeed without persisting it (<https://wiki.postgresql.org/wiki/Fsync_Errors>).
-#[derive(Debug)]
-struct OnDisk {
-    file: FileBackend,
-    allowance: Option<Allowance>,
-}
-
-impl StorageBackend for OnDisk {
-    fn len(&self) -> io::Result<u64> {
-        self.file.len()
-    }
-
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
-        self.file.read(offset, out)
-    }
-
-    fn set_len(&self, len: u64) -> io::Result<()> {
-        self.file.set_len(len)?;
-        drop(self.allowance.as_ref().map(Allowance::refill));
-        Ok(())
-    }
-
-    fn sync_data(&self) -> io::Result<()> {
-        self.file.sync_data().map_err(final_failure)
-    }
-
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        let write = || self.file.write(offset, data);
-        self.allowance.as_ref().map_or_else(write, |allowance| allowance.cover(data.len() as u64, write))
-    }
-
-    fn close(&self) -> io::Result<()> {
-        self.file.close()
-    }
-
-    fn try_lock_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<bool, BackendError> {
-        self.file.try_lock_range(start, end)
-    }
-
-    fn try_lock_shared_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<bool, BackendError> {
-        self.file.try_lock_shared_range(start, end)
-    }
-
-    fn lock_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<(), BackendError> {
-        self.file.lock_range(start, end)
-    }
-
-    fn lock_shared_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<(), BackendError> {
-        self.file.lock_shared_range(start, end)
-    }
-
-    fn unlock_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<(), BackendError> {
-        self.file.unlock_range(start, end)
-    }
-
-    fn query_lock_range(&self, start: Bound<u64>, end: Bound<u64>) -> Result<bool, BackendError> {
-        self.file.query_lock_range(start, end)
-    }
-}
-
-/// Converts the error to a kind that the writer does not retry.
-fn final_failure(error: io::Error) -> io::Error {
-    io::Error::other(format!("failed to sync the file: {error}"))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_sync_that_fails_on_a_full_disk_is_not_retried() {
-        let full = || io::Error::from(io::ErrorKind::StorageFull);
-        assert_eq!(final_failure(full()).kind(), io::ErrorKind::Other);
-        assert!(final_failure(full()).to_string().contains("no storage space"));
-    }
 }

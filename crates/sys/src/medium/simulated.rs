@@ -175,7 +175,7 @@ impl StorageBackend for SimulatedDisk {
         let SimulatedFile { unsynced, forgotten, .. } = device.file(&self.name);
         if fails {
             forgotten.append(unsynced);
-            return Err(super::final_failure(io::ErrorKind::StorageFull.into()));
+            return Err(super::on_disk::final_failure(io::ErrorKind::StorageFull.into()));
         }
         let sector = |write: &SectorWrite| write.offset / SECTOR_BYTES;
         if !forgotten.is_empty() {

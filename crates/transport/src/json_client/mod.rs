@@ -15,7 +15,7 @@ use odeon_protocol::{
     Address, Direct, Failure, Reason, Serial,
     control::{self, FromAgent, ToAgent, Welcome},
     erase::boxed,
-    frame::{Class, Codec, Extension, Frame, Header, Kind, flags},
+    frame::{Class, Codec, Extension, Frame, Header, Kind, UnknownFields, flags},
     limits::BODY_BYTES_MAX,
     stream::STREAM_FINGERPRINT,
     workflow::{KeyedMessage, WORKFLOW_MESSAGE, WorkflowReply, WorkflowRequest, explain_refusal},
@@ -137,8 +137,8 @@ impl JsonClient {
     pub async fn ask_keyed(&self, message: JsonMessage<'_>, key: &str, wait: Duration) -> Result<Vec<u8>, Failure> {
         let text = str::from_utf8(message.body)
             .map_err(|error| Failure::not_run(Reason::Decode, format!("the message is not valid UTF-8: {error}")))?;
-        let is_strict = message.extensions.contains(&Extension::Strict);
-        let inner = KeyedMessage::Json { name: message.name.to_owned(), text: text.to_owned(), is_strict };
+        let unknown_fields = UnknownFields::of(message.extensions.iter().cloned());
+        let inner = KeyedMessage::Json { name: message.name.to_owned(), text: text.to_owned(), unknown_fields };
         let request = WorkflowRequest::Keyed { key: key.into(), message: inner };
         match self.ask_workflow(message.target, &request, message.extensions, wait).await? {
             WorkflowReply::Json(reply) => Ok(reply.into_bytes()),

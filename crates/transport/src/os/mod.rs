@@ -17,6 +17,7 @@
 //! `--cfg odeon_portable` selects the fallbacks on Linux, which is how `tests/macos.sh` tests them. It is not a Cargo feature, because
 //! features may only add behaviour.
 
+mod folder;
 #[cfg(all(target_os = "linux", not(odeon_portable)))]
 mod linux;
 #[cfg(any(not(target_os = "linux"), odeon_portable, test))]
@@ -29,6 +30,7 @@ use linux as native;
 #[cfg(any(not(target_os = "linux"), odeon_portable))]
 use portable as native;
 
+pub use folder::create_private_folder;
 #[cfg(feature = "quic")]
 pub(crate) use native::grow_socket_buffers;
 pub(crate) use native::{

@@ -17,12 +17,16 @@ use std::{
 };
 use time::OffsetDateTime;
 
+/// With this Cargo feature, certificates expire within a minute, for tests.
+const IS_BRIEF: bool = cfg!(feature = "brief-certificates");
+const HOUR: Duration = Duration::from_secs(3600);
+/// Hosts accept each other's certificates while their clocks differ by less than this. A certificate is backdated by this much, and is
+/// valid for this long after its renewal was due.
+pub const CLOCK_TOLERANCE: Duration = if IS_BRIEF { Duration::from_secs(20) } else { HOUR.saturating_mul(72) };
+/// The age at which a leaf certificate is renewed.
+const RENEW_AFTER: Duration = if IS_BRIEF { Duration::from_secs(40) } else { HOUR.saturating_mul(16) };
 /// How long a leaf certificate is valid.
-///
-/// With the Cargo feature `brief-certificates` it is one minute, for tests in which certificates expire.
-pub const LEAF_LIFE: Duration = Duration::from_secs(if cfg!(feature = "brief-certificates") { 60 } else { 24 * 3600 });
-/// How far a certificate is backdated, for hosts whose clocks are behind.
-const BACKDATED: Duration = Duration::from_secs(if cfg!(feature = "brief-certificates") { 5 } else { 3600 });
+pub const LEAF_LIFE: Duration = RENEW_AFTER.saturating_add(CLOCK_TOLERANCE);
 /// How long the authority is valid. A cluster that runs for longer must rotate its root.
 const AUTHORITY_LIFE: Duration = Duration::from_secs(20 * 365 * 24 * 3600);
 
@@ -47,7 +51,7 @@ impl Authority {
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         params.subject_alt_names = vec![uri(authority_uri(convention))?];
-        (params.not_before, params.not_after) = (offset(now - BACKDATED), offset(now + AUTHORITY_LIFE));
+        (params.not_before, params.not_after) = (offset(now - CLOCK_TOLERANCE), offset(now + AUTHORITY_LIFE));
         let certificate = params.self_signed(&pair).map_err(|why| failed(&why))?.der().clone();
         Ok(Self { convention, issuer: Issuer::new(params, pair), certificate })
     }
@@ -107,7 +111,7 @@ impl Authority {
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
         params.use_authority_key_identifier_extension = true;
-        (params.not_before, params.not_after) = (offset(now - BACKDATED), offset(now + LEAF_LIFE));
+        (params.not_before, params.not_after) = (offset(now - CLOCK_TOLERANCE), offset(now + LEAF_LIFE));
         let info = rcgen::SubjectPublicKeyInfo::from_der(key.spki()).map_err(|why| failed(&why))?;
         let certificate = params.signed_by(&info, &self.issuer).map_err(|why| failed(&why))?;
         Ok(certificate.der().clone())
@@ -167,7 +171,7 @@ mod tests {
         let read = PeerCertificate::read(&authority.issue(key.public(), Role::Member, now).unwrap()).unwrap();
         assert_eq!((read.node, read.convention), (key.node(), ConventionId(7)));
         assert_eq!((&read.key, read.role), (key.public(), Some(Role::Member)));
-        assert_eq!((read.not_before, read.not_after), (now - BACKDATED, now + LEAF_LIFE));
+        assert_eq!((read.not_before, read.not_after), (now - CLOCK_TOLERANCE, now + LEAF_LIFE));
     }
 
     #[test]

@@ -103,18 +103,16 @@ impl Identity {
         self.current.load().leaf.not_after
     }
 
-    /// Returns when the certificate becomes valid.
+    /// Returns when the certificate was issued, by the clock of its issuer.
     #[must_use]
-    pub fn not_before(&self) -> SystemTime {
-        self.current.load().leaf.not_before
+    pub fn issued_at(&self) -> SystemTime {
+        self.not_after() - super::LEAF_LIFE
     }
 
-    /// Returns when the certificate is due for renewal, which is after two thirds of its lifetime.
+    /// Returns when the certificate is due for renewal.
     #[must_use]
     pub fn renew_at(&self) -> SystemTime {
-        let current = self.current.load();
-        let life = current.leaf.not_after.duration_since(current.leaf.not_before).unwrap_or_default();
-        current.leaf.not_before + life * 2 / 3
+        self.not_after() - super::CLOCK_TOLERANCE
     }
 
     pub(super) fn current(&self) -> Arc<CurrentIdentity> {

@@ -17,7 +17,7 @@ mod key;
 mod recovery;
 mod verify;
 
-pub use authority::{Authority, LEAF_LIFE};
+pub use authority::{Authority, CLOCK_TOLERANCE, LEAF_LIFE};
 pub(crate) use certificate::dns_name;
 pub use certificate::{PeerCertificate, Pin};
 pub(crate) use config::{client, joiner, server};

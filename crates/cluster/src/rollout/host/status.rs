@@ -50,6 +50,12 @@ impl HostRollout {
         })
     }
 
+    /// Returns the build that this host should be serving, if it has started no worker with it yet.
+    #[must_use]
+    pub fn awaited_build(&self) -> Option<BuildId> {
+        self.duty.offered.as_ref().filter(|version| self.unit_of(version).is_none()).map(|version| version.build)
+    }
+
     fn state(&self, build: impl Fn(BuildId) -> BuildState) -> Option<(&'static str, String)> {
         let Some(version) = self.duty.staged.as_ref().or(self.duty.offered.as_ref()) else {
             if !self.has_switched() {

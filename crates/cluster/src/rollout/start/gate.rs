@@ -1,10 +1,13 @@
 //! Tracks the reviews of one host's worker processes. Processes whose types have the same schemas share a review, so siblings take
 //! actors together, and a worker that has crashed is not reviewed again.
 
-use super::records::digest_of;
+use super::records::{SchemaRecords, digest_of};
 use crate::rollout::WorkerSchema;
 use odeon_protocol::{WorkerId, control::encode, hash::fnv1a_from};
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    sync::Arc,
+};
 
 /// Whether a process may run the actors of one type.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -31,6 +34,8 @@ struct Build {
     /// Identifies the schemas, as long as further processes may share the review.
     digest: Option<u64>,
     schema: Arc<WorkerSchema>,
+    /// The types that are durable, or that differ from their records.
+    held: BTreeSet<String>,
     stage: Stage,
 }
 
@@ -61,7 +66,7 @@ impl BuildGate {
     }
 
     /// Takes the types of a process. Returns the number of a review that has to begin.
-    pub fn described(&mut self, process: WorkerId, schema: WorkerSchema) -> Option<u64> {
+    pub fn described(&mut self, process: WorkerId, schema: WorkerSchema, records: &SchemaRecords) -> Option<u64> {
         let digests: Vec<_> = schema.types.iter().map(|(name, of)| (name, digest_of(of))).collect();
         let digest = Some(fnv1a_from(0, &encode(&digests)));
         // A refused build is reviewed again, because the operator may have deleted the affected states.
@@ -72,7 +77,11 @@ impl BuildGate {
         if shared.is_none() {
             self.outdate();
             self.last_review += 1;
-            self.reviews.insert(self.last_review, Build { digest, schema: schema.into(), stage: Stage::Reviewing });
+            let differs = |name, of| records.0.get(name).is_some_and(|record| record.digest != digest_of(of));
+            let held = schema.types.iter().filter(|(name, of)| of.state.is_some() || differs(*name, *of));
+            let held = held.map(|(name, _)| name.clone()).collect();
+            self.reviews
+                .insert(self.last_review, Build { digest, schema: schema.into(), held, stage: Stage::Reviewing });
         }
         self.processes.insert(process, shared.or(Some(self.last_review)));
         shared.is_none().then_some(self.last_review)
@@ -91,6 +100,12 @@ impl BuildGate {
         self.reviews.get(&review).map(|build| build.schema.clone())
     }
 
+    /// Returns a process to which a review applies.
+    #[must_use]
+    pub fn process_of(&self, review: u64) -> Option<WorkerId> {
+        self.processes.iter().find(|(_, of)| **of == Some(review)).map(|(process, _)| *process)
+    }
+
     /// Takes the refused types, or `None` if the store could not be listed. Returns the processes to which that applies.
     pub fn reviewed(&mut self, review: u64, refused: Option<BTreeMap<String, String>>) -> Vec<WorkerId> {
         self.reviews.entry(review).and_modify(|build| build.stage = refused.map_or(Stage::Postponed, Stage::Decided));
@@ -100,10 +115,9 @@ impl BuildGate {
     /// Returns whether a process may run a type.
     #[must_use]
     pub fn admission(&self, process: WorkerId, type_name: &str) -> Admission<'_> {
-        let is_durable = |build: &Build| build.schema.types.get(type_name).is_some_and(|of| of.state.is_some());
         match self.build_of(process) {
             None if self.awaits_description(process) => Admission::Pending,
-            Some(build @ Build { stage: Stage::Reviewing, .. }) if is_durable(build) => Admission::Pending,
+            Some(Build { stage: Stage::Reviewing, held, .. }) if held.contains(type_name) => Admission::Pending,
             Some(Build { stage: Stage::Decided(refused), .. }) => {
                 refused.get(type_name).map_or(Admission::Open, |why| Admission::Refused(why))
             }

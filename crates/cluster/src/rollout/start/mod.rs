@@ -1,24 +1,24 @@
 //! Reviews a build that starts without `odeon deploy`: a `--worker`, or a standalone program.
 //!
-//! It uses the same analysis as the plan of a rollout. No operator is there to read a plan, and refusing would stop a program, so
-//! the rules are narrower:
+//! It makes the plan of a rollout, with the recorded schema in place of a running version.
 //!
-//! - **ST-1.** A durable type is refused only for a suspected rename between fields of compatible types. Every other value that is
-//!   dropped, overwritten or unreadable is reported as a problem.
+//! - **ST-1.** A type is refused if that plan has a value that is lost or unreadable, unless the operator accepts the loss.
 //! - **ST-2.** A type whose schema is the recorded one is accepted without reading any state.
-//! - **ST-3.** The schema before the recorded one is never refused, so two builds can run side by side, and going back works.
-//! - **ST-4.** Without a record, a type that has already saved a state is never refused, so upgrading Odeon stops no program.
-//! - **ST-5.** These rules also cover the messages that wait for the type in reminders and deliveries. A message is a suspected rename
-//!   if it loses its handler and a new handler accepts all its fields. Without a record, they are only reported.
+//! - **ST-3.** An accepted loss stays accepted between the same two schemas, so both builds can restart while they run side by side.
+//! - **ST-4.** Without a record, the schema that has saved the newest state is accepted, so a restore stops no program.
+//! - **ST-5.** Messages count if they wait in reminders, deliveries or tasks, or if another worker runs the type now.
+//!   Replies count if they are stored for an idempotency key, or if another worker runs the type. Stream items count only then.
 //!
 //! | module | job |
 //! |---|---|
-//! | `records` | the accepted schema of each durable type |
+//! | `records` | the accepted schema of each type |
 //! | `review` | compares a build with the records and the stored states |
+//! | `imports` | checks an imported state against its record |
 //! | `gate` | which types of which processes on one host may take actors |
 
 #[cfg(feature = "agent")]
 mod gate;
+mod imports;
 mod records;
 mod review;
 

@@ -1,35 +1,30 @@
-//! Compares the durable types of a build with their records and with the stored states.
+//! Compares the types of a build with their records and with the stored states.
 
 use super::records::{SchemaRecord, SchemaRecords, digest_of};
 use crate::rollout::{
     Plan, RenameRule, StateScan,
-    layout::Layout,
-    plan::is_top_level,
-    renames::describe_rename,
-    scan::{Affected, FINDINGS_MAX, LAYOUTS_MAX},
+    scan::{Affected, FINDINGS_MAX},
     schema::{TypeSchema, WorkerSchema},
     stored_messages::{MessageLoss, MessageScan},
 };
 use crate::table::Pages;
 use odeon_protocol::{
-    control::Refusal,
+    control::{Refusal, WireCodec},
+    deployment::StateTrial,
     erase::CollectTree,
-    rollout::Severity,
-    shape::{ChangeKind, SavedField, ShapeChange, ShapeField, read_fields, suspected_renames},
+    rollout::{PlanItem, Severity},
+    shape::{SavedField, ShapeField, pair, read_fields},
     workflow::WorkflowRecord,
 };
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    sync::Arc,
-};
+use std::collections::{BTreeMap, BTreeSet};
 
-/// A record keeps this many problems.
+/// A record keeps this many problems, and a refusal names as many.
 const PROBLEMS_MAX: usize = 32;
 
 /// The circumstances of a review.
 #[derive(Clone, Debug, Default)]
 pub struct StartTerms {
-    /// Whether the operator accepts a suspected rename.
+    /// Whether the operator accepts that values are lost or unreadable.
     pub allow_data_loss: bool,
     /// The types that other workers run now. They may save states of the recorded schema at any time.
     pub running: BTreeSet<String>,
@@ -48,9 +43,14 @@ pub struct Verdict {
     pub accepted: SchemaRecords,
 }
 
-/// The durable types of a build whose schemas are not the recorded ones.
+/// The types of a build whose schemas are not the recorded ones.
 #[derive(Debug)]
-pub struct ChangedTypes(Vec<ChangedType>);
+pub struct ChangedTypes {
+    types: Vec<ChangedType>,
+    records: SchemaRecords,
+    /// The names of all types of the program, if they are known.
+    program: Option<Vec<String>>,
+}
 
 #[derive(Debug)]
 struct ChangedType {
@@ -59,43 +59,50 @@ struct ChangedType {
     /// Workers with only this type, as it is recorded and as it is in the build.
     old: Option<WorkerSchema>,
     new: WorkerSchema,
-    /// The names of all types of the build.
-    siblings: Arc<[String]>,
+}
+
+impl ChangedType {
+    fn was_durable(&self) -> bool {
+        self.record.as_ref().is_some_and(SchemaRecord::is_durable)
+    }
 }
 
 impl ChangedTypes {
     /// Finds the changed types.
     #[must_use]
     pub fn new(records: &SchemaRecords, build: &WorkerSchema) -> Self {
-        let siblings: Arc<[String]> = build.names().into();
         let changed = records.changed(build).map(|(name, schema)| {
             let only = |schema| WorkerSchema { types: [(name.clone(), schema)].into(), ..WorkerSchema::default() };
             let record = records.0.get(name).cloned();
-            let state = record.as_ref().and_then(SchemaRecord::state);
-            let old = state.map(|state| {
-                only(TypeSchema {
-                    state: Some(state),
-                    described_state: None,
-                    details: BTreeMap::new(),
-                    ..schema.clone()
-                })
-            });
+            let old = record.as_ref().map(|record| record.in_place_of(schema)).map(only);
             let new = WorkerSchema { is_legacy: build.is_legacy, is_python: build.is_python, ..only(schema.clone()) };
-            ChangedType { name: name.clone(), record, old, new, siblings: siblings.clone() }
+            ChangedType { name: name.clone(), record, old, new }
         });
-        Self(changed.collect())
+        Self { types: changed.collect(), records: records.clone(), program: Some(build.names()) }
     }
 
-    /// Returns whether no state has to be read.
+    /// Names all types of the program, if the build is only a part of it. `None` means that more may be registered later.
     #[must_use]
-    pub const fn is_empty(&self) -> bool {
-        self.0.is_empty()
+    pub fn among(self, program: Option<Vec<String>>) -> Self {
+        Self { program, ..self }
+    }
+
+    /// Returns whether the stored states have to be read.
+    #[must_use]
+    pub fn needs_states(&self) -> bool {
+        self.types.iter().any(|changed| changed.was_durable() || changed.new.types[&changed.name].state.is_some())
+    }
+
+    /// Returns whether the arguments of global names have to be read.
+    #[must_use]
+    pub const fn needs_args(&self) -> bool {
+        !self.types.is_empty()
     }
 
     /// Begins the review.
     #[must_use]
     pub fn review(&self) -> StartReview<'_> {
-        StartReview(self.0.iter().map(|changed| (&*changed.name, TypeReview::new(changed))).collect_tree())
+        StartReview(self.types.iter().map(|changed| (&*changed.name, TypeReview::new(changed, self))).collect_tree())
     }
 }
 
@@ -110,7 +117,28 @@ impl StartReview<'_> {
         if let Some(review) = self.0.get_mut(type_name) {
             return review.check_state(name, epoch, state);
         }
-        self.0.values_mut().for_each(|review| review.check_foreign(type_name, state));
+        self.0.values_mut().for_each(|review| review.check_foreign(name, type_name, state));
+    }
+
+    /// Checks the arguments with which a global name starts its actor. A key has no schema, because each build parses it again.
+    pub fn check_args(&mut self, name: &str, type_name: &str, codec: WireCodec, args: &[u8]) {
+        if let Some(review) = self.0.get_mut(type_name).filter(|_| codec != WireCodec::Key) {
+            review.scan.check_args(name, type_name, args);
+            review.created.add(name);
+        }
+    }
+
+    /// See [`StateScan::needs_trial`].
+    #[must_use]
+    pub fn needs_trial(&self, type_name: &str, state: &[u8]) -> bool {
+        self.0.get(type_name).is_some_and(|review| review.scan.needs_trial(type_name, state))
+    }
+
+    /// See [`StateScan::add_trial`].
+    pub fn add_trial(&mut self, name: &str, type_name: &str, state: &[u8], trial: StateTrial) {
+        if let Some(review) = self.0.get_mut(type_name) {
+            review.scan.add_trial(name, type_name, state, trial);
+        }
     }
 
     /// Checks the rows of a state's tables.
@@ -119,19 +147,17 @@ impl StartReview<'_> {
     /// Fails if the store fails.
     pub async fn check_tables(&mut self, pages: &Pages, state: &[u8]) -> Result<(), Refusal> {
         let Some(review) = self.0.get_mut(&*pages.type_name) else { return Ok(()) };
-        for rename in review.scan.check_tables(pages, state).await?.iter().filter(|rename| rename.is_compatible) {
-            let text = format!("in the older rows of a table, {}", describe_rename(rename));
-            review.note(Loss { kind: LossKind::Renamed, own_field: None, subject: None, text }, &pages.owner);
-        }
-        Ok(())
+        review.scan.check_tables(pages, state).await
     }
 
-    /// Checks only the reminders and deliveries in a state.
-    pub fn check_messages(&mut self, name: &str, type_name: &str, state: &[u8]) {
+    fn check_messages(&mut self, name: &str, type_name: &str, state: &[u8]) {
         let Ok(Some(record)) = WorkflowRecord::of_state(state) else { return };
+        if let Some(review) = self.0.get_mut(type_name) {
+            review.note_replies(name, &record);
+        }
         for review in self.0.values_mut() {
             for loss in review.messages.check(type_name, &record) {
-                review.note(loss.into(), name);
+                review.note(loss, name);
             }
         }
     }
@@ -145,184 +171,181 @@ impl StartReview<'_> {
     }
 }
 
-/// A stored field or message that the build does not read, or may misread.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-struct Loss {
-    kind: LossKind,
-    /// The state's own field, if that is what is dropped, and not a part of it.
-    own_field: Option<String>,
-    /// The message, if the loss is not about the state.
-    subject: Option<String>,
-    text: String,
-}
-
-impl From<MessageLoss> for Loss {
-    fn from(MessageLoss { is_rename, subject, text }: MessageLoss) -> Self {
-        let kind = if is_rename { LossKind::Renamed } else { LossKind::Dropped };
-        Self { kind, own_field: None, subject: Some(subject), text }
-    }
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum LossKind {
-    /// A new field of a compatible type gets a default.
-    Renamed,
-    Dropped,
-    /// An upgrade is skipped, although it may be due.
-    Unconverted,
-}
-
 #[derive(Debug)]
 struct TypeReview<'a> {
     changed: &'a ChangedType,
+    all: &'a ChangedTypes,
     schema: &'a TypeSchema,
     scan: StateScan<'a>,
     messages: MessageScan<'a>,
-    layouts: BTreeMap<Vec<SavedField>, Vec<Loss>>,
-    losses: BTreeMap<Loss, Affected>,
+    message_losses: BTreeMap<MessageLoss, Affected>,
+    stored: Affected,
+    /// The global names that have stored arguments.
+    created: Affected,
+    /// The actors that keep replies for idempotency keys, by the shape of the reply.
+    replies: BTreeMap<Vec<u8>, Affected>,
     /// The epoch and the fields of the state whose actor has started last.
-    newest: Option<(u64, Vec<SavedField>)>,
-    /// Whether this very schema has saved one of the states.
-    has_written: bool,
-    /// The stored types that the build lacks, and whether the first state of each has the fields of this type.
-    foreign: BTreeMap<String, bool>,
+    newest: Option<(u64, Vec<ShapeField>)>,
+    /// The other stored types. Those that this one seems to replace have one of their actors.
+    foreign: BTreeMap<String, Option<String>>,
+}
+
+const RUNNING: &str = "the actors of the workers that are running";
+
+fn fields_of(state: &[u8]) -> Vec<ShapeField> {
+    read_fields(state).unwrap_or_default().iter().map(SavedField::parsed).collect()
 }
 
 impl<'a> TypeReview<'a> {
-    fn new(changed: &'a ChangedType) -> Self {
+    fn new(changed: &'a ChangedType, all: &'a ChangedTypes) -> Self {
         let handlers = changed.record.as_ref().and_then(|record| record.handlers.as_ref());
+        let schema = &changed.new.types[&changed.name];
+        // The record of a type that was not durable says nothing about the stored states.
+        let is_known = changed.was_durable() || (changed.record.is_some() && schema.state.is_none());
+        let rule = if is_known { RenameRule::AnyTypes } else { RenameRule::CompatibleTypes };
+        let scan = StateScan::new(changed.old.as_ref(), &changed.new, false);
         Self {
             changed,
-            schema: &changed.new.types[&changed.name],
-            scan: StateScan::new(changed.old.as_ref(), &changed.new, false).under(RenameRule::Never),
+            all,
+            schema,
+            scan: scan.under(rule).returning(all.records.returning(&changed.new)),
             messages: MessageScan::new(&changed.new, &changed.name, handlers),
-            layouts: BTreeMap::new(),
-            losses: BTreeMap::new(),
+            message_losses: BTreeMap::new(),
+            stored: Affected::default(),
+            created: Affected::default(),
+            replies: BTreeMap::new(),
             newest: None,
-            has_written: false,
             foreign: BTreeMap::new(),
         }
     }
 
     fn check_state(&mut self, name: &str, epoch: u64, state: &[u8]) {
-        let Ok(mut fields) = read_fields(state) else { return };
         self.scan.check_state(name, &self.changed.name, state);
-        fields.iter_mut().for_each(|field| field.value = Vec::new());
-        if !self.layouts.contains_key(&fields) {
-            if self.layouts.len() >= LAYOUTS_MAX {
-                self.layouts.clear();
-            }
-            let saved: Vec<_> = fields.iter().map(SavedField::parsed).collect();
-            self.has_written |= self.schema.state.as_ref().is_some_and(|schema| schema.has_written(&saved));
-            self.layouts.insert(fields.clone(), self.losses_of(&saved));
-        }
-        for loss in self.layouts[&fields].clone() {
-            self.note(loss, name);
-        }
+        self.stored.add(name);
         if self.newest.as_ref().is_none_or(|(newest, _)| *newest < epoch) {
-            self.newest = Some((epoch, fields));
+            self.newest = Some((epoch, fields_of(state)));
         }
     }
 
-    fn note(&mut self, loss: Loss, actor: &str) {
-        self.losses.entry(loss).or_default().add(actor);
-        if self.losses.len() > FINDINGS_MAX {
-            self.losses.pop_last();
+    fn note_replies(&mut self, name: &str, record: &WorkflowRecord) {
+        let replies = record.replies.iter().filter_map(|reply| reply.outcome.as_ref()?.as_ref().ok());
+        let fingerprints = BTreeSet::from_iter(replies.map(|reply| reply.fingerprint));
+        for shape in fingerprints.iter().filter_map(|fingerprint| record.shapes.get(fingerprint)) {
+            if self.replies.len() < FINDINGS_MAX || self.replies.contains_key(&shape.0[..]) {
+                self.replies.entry(shape.0.to_vec()).or_default().add(name);
+            }
+        }
+    }
+
+    fn note(&mut self, loss: MessageLoss, actor: &str) {
+        self.message_losses.entry(loss).or_default().add(actor);
+        if self.message_losses.len() > FINDINGS_MAX {
+            self.message_losses.pop_last();
         }
     }
 
     /// Looks for the states of a type that was renamed to this one without `was`.
-    fn check_foreign(&mut self, type_name: &str, state: &[u8]) {
-        if self.changed.record.is_none() && self.foreign.len() < FINDINGS_MAX && !self.foreign.contains_key(type_name) {
-            let saved: Vec<_> = read_fields(state).unwrap_or_default().iter().map(SavedField::parsed).collect();
-            let is_alike =
-                self.schema.state.as_ref().is_some_and(|schema| !schema.own.is_empty() && schema.has_written(&saved));
-            let is_own = self.changed.siblings.iter().any(|name| name == type_name);
-            self.foreign.insert(type_name.to_owned(), is_alike && !is_own);
+    fn check_foreign(&mut self, name: &str, type_name: &str, state: &[u8]) {
+        if !self.changed.was_durable() && self.foreign.len() < FINDINGS_MAX && !self.foreign.contains_key(type_name) {
+            let actor = self.replaces(type_name, &fields_of(state)).then(|| name.to_owned());
+            self.foreign.insert(type_name.to_owned(), actor);
         }
     }
 
-    fn losses_of(&self, saved: &[ShapeField]) -> Vec<Loss> {
-        let ChangedType { name, old, new, .. } = self.changed;
-        let changes = Layout::of_state(old.as_ref(), new, name, saved).new_changes;
-        let renames = suspected_renames(&changes);
-        let loss = |ShapeChange { source: field, .. }: &ShapeChange| {
-            let own_field = is_top_level(saved, field).then(|| field.clone());
-            let rename = renames.iter().find(|rename| rename.from == *field);
-            if let Some(rename) = rename.filter(|rename| rename.is_compatible) {
-                return Loss { kind: LossKind::Renamed, own_field, subject: None, text: describe_rename(rename) };
+    /// Another worker may have the stored type, so the fields alone prove nothing.
+    fn replaces(&self, type_name: &str, saved: &[ShapeField]) -> bool {
+        let is_missing = self.all.program.as_ref().is_some_and(|program| program.iter().all(|own| own != type_name));
+        let has_messages = self.all.records.0.get(type_name).is_some_and(|record| record.has_messages_of(self.schema));
+        let has_fields = self.schema.state.as_ref().is_some_and(|schema| {
+            let kept = pair(saved, &schema.own).into_iter().flatten().count();
+            kept > 0 && (kept == saved.len() || kept == schema.own.len())
+        });
+        is_missing && has_messages && has_fields
+    }
+
+    /// Adds what a deploy would refuse, if `change` turned the build's type into the running version.
+    fn compare(&self, plan: &mut Plan, affected: &Affected, change: impl FnOnce(&mut TypeSchema)) {
+        let ChangedType { name, new, .. } = self.changed;
+        let mut old = new.clone();
+        old.types.entry(name.clone()).and_modify(change);
+        for PlanItem { severity, subject, text } in Plan::compare(&old, new).losses() {
+            plan.add(*severity, subject, affected.describe(text));
+        }
+    }
+
+    /// Compares each recorded part of the type of which a value is stored, or that another worker uses (ST-5).
+    fn compare_with(&self, record: &SchemaRecord, is_running: bool, plan: &mut Plan) {
+        let before = record.in_place_of(self.schema);
+        let handlers = Vec::from_iter(self.schema.messages.iter().map(|handler| record.in_place_of_handler(handler)));
+        if is_running {
+            let mut affected = Affected::default();
+            affected.add(RUNNING);
+            return self.compare(plan, &affected, |old| *old = TypeSchema { messages: handlers, ..before });
+        }
+        if !self.created.is_empty() {
+            self.compare(plan, &self.created, |old| {
+                old.args = before.args.clone();
+                old.parameters = before.parameters.clone();
+            });
+        }
+        if !self.stored.is_empty() {
+            self.compare(plan, &self.stored, |old| {
+                old.state = before.state;
+                old.described_state = before.described_state;
+            });
+        }
+        for (index, handler) in handlers.into_iter().enumerate() {
+            if let Some(affected) = self.replies.get(&handler.reply.to_bytes()) {
+                self.compare(plan, affected, |old| old.messages[index].reply = handler.reply);
             }
-            let added = rename.map(|rename| format!(", and `{}` starts from its default", rename.to.join("` and `")));
-            let fate = match own_field {
-                Some(_) => format!("stay in the saved states. If you no longer need them, add `purge = {field:?}`"),
-                None => "are lost as each actor starts. To keep those of the others, put the field back".to_owned(),
-            };
-            let text = format!("field `{field}` is removed{}. The old values {fate}", added.unwrap_or_default());
-            Loss { kind: LossKind::Dropped, own_field, subject: None, text }
+        }
+    }
+
+    fn plan(self, is_running: bool) -> Plan {
+        let ChangedType { name, record, .. } = self.changed;
+        let mut plan = Plan::default();
+        if let Some(record) = record {
+            self.compare_with(record, is_running, &mut plan);
+        }
+        self.scan.finish(&mut plan);
+        for (MessageLoss { severity, subject, text }, affected) in self.message_losses {
+            plan.add(severity, subject, affected.describe(&text));
+        }
+        for (former, actor) in self.foreign.iter().filter(|_| self.newest.is_none()) {
+            let Some(actor) = actor else { continue };
+            let text = format!(
+                "its actors would start empty, but it has the fields and messages of the stored type {former}, which the build \
+                 lacks. If this is a rename, add `was = {former:?}`. This affects actors such as {actor}"
+            );
+            plan.add(Severity::DataLoss, format!("the new type {name}"), text);
+        }
+        plan
+    }
+
+    fn finish(self, terms: &StartTerms, verdict: &mut Verdict) {
+        let (ChangedType { name, record, new, .. }, schema) = (self.changed, self.schema);
+        let is_running = terms.running.contains(name);
+        let is_used = is_running || !self.stored.is_empty() || !self.created.is_empty();
+        let was_accepted = match record {
+            Some(record) => record.accepts_loss && record.previous == Some(digest_of(schema)),
+            None => {
+                self.newest.as_ref().zip(schema.state.as_ref()).is_some_and(|((_, saved), own)| own.has_written(saved))
+            }
         };
-        let assumed = self.schema.state.as_ref().and_then(|schema| schema.assumed_conversion(saved));
-        let assumed = assumed.map(|text| Loss { kind: LossKind::Unconverted, own_field: None, subject: None, text });
-        changes.iter().filter(|change| change.kind == ChangeKind::Dropped).map(loss).chain(assumed).collect()
-    }
-
-    /// Returns whether a field was unused before this build, as far as the states alone show that.
-    fn is_only_carried(&self, loss: &Loss) -> bool {
-        let Some((name, (_, newest))) = loss.own_field.as_ref().zip(self.newest.as_ref()) else { return false };
-        let is_in_newest = newest.iter().any(|field| field.name == *name || field.aliases.contains(name));
-        !is_in_newest || name.contains('#')
-    }
-
-    /// Adds the renames in the states and messages that the running workers have yet to write.
-    fn check_running(&mut self) {
-        let recorded = self.changed.record.as_ref().and_then(SchemaRecord::state);
-        let of_states = recorded.map(|recorded| self.losses_of(&recorded.own)).unwrap_or_default();
-        for loss in of_states.into_iter().chain(self.messages.renamed_fields().into_iter().map(Loss::from)) {
-            if loss.kind == LossKind::Renamed && !self.losses.contains_key(&loss) {
-                self.losses.entry(loss).or_default().add("the actors of the workers that are running");
-            }
-        }
-    }
-
-    fn finish(mut self, terms: &StartTerms, verdict: &mut Verdict) {
-        let ChangedType { name, record, old, new, .. } = self.changed;
-        if terms.running.contains(name) {
-            self.check_running();
-        }
-        let has_run = match record {
-            Some(record) => record.previous == Some(digest_of(self.schema)),
-            None => self.has_written,
-        };
-        let (mut problems, mut renames) = (Vec::new(), Vec::new());
-        for (loss, affected) in &self.losses {
-            let is_carried = old.is_none() && self.is_only_carried(loss);
-            let may_be_old = is_carried || has_run || record.is_none() && loss.subject.is_some();
-            let subject = loss.subject.clone().unwrap_or_else(|| format!("the state of {name}"));
-            let finding = format!("{subject}: {}", affected.describe(&loss.text));
-            match loss.kind {
-                LossKind::Dropped if is_carried => {}
-                LossKind::Renamed if !(may_be_old || terms.allow_data_loss) => renames.push(finding),
-                _ => problems.push(finding),
-            }
-        }
-        for (former, _) in self.foreign.iter().filter(|(_, is_alike)| **is_alike && self.newest.is_none()) {
-            problems.push(format!("the type {name} is new, so its actors start empty. The build lacks the stored type {former}, which has the same fields. If this is a rename, add `was = {former:?}`"));
-        }
-        if !renames.is_empty() {
-            renames.truncate(PROBLEMS_MAX);
-            verdict.refused.insert(name.clone(), new.translate(&renames.join(". Also, ")));
+        let plan = self.plan(is_running);
+        let describe = |item: &PlanItem| new.translate(&format!("{}: {}", item.subject, item.text));
+        let problems = Vec::from_iter(plan.losses().take(PROBLEMS_MAX).map(describe));
+        if !(problems.is_empty() || terms.allow_data_loss || was_accepted) {
+            verdict.refused.insert(name.clone(), problems.join(". Also, "));
             return;
         }
-        let is_used = self.newest.is_some() || terms.running.contains(name);
-        let compared = old.as_ref().filter(|_| is_used).map(|old| Plan::compare_under(RenameRule::Never, old, new));
-        let mut scanned = Plan::default();
-        self.scan.finish(&mut scanned);
-        // Only the scan reports unreadable states, because it names their actors.
-        let serious = scanned.items().filter(|item| item.severity <= Severity::DataLoss);
-        let changing = compared.iter().flat_map(Plan::items).filter(|item| item.severity == Severity::DataLoss);
-        problems.splice(0..0, serious.chain(changing).map(|item| format!("{}: {}", item.subject, item.text)));
-        let problems = problems.iter().take(PROBLEMS_MAX).map(|problem| new.translate(problem)).collect();
-        let previous = record.as_ref().filter(|_| is_used).map(|record| record.digest);
-        let record = SchemaRecord::new(self.schema, record.as_ref(), terms.generation);
-        verdict.accepted.0.insert(name.clone(), SchemaRecord { previous, problems, time: terms.time, ..record });
+        let accepted = SchemaRecord {
+            previous: record.as_ref().filter(|_| is_used).map(|record| record.digest),
+            accepts_loss: was_accepted || !problems.is_empty(),
+            problems,
+            time: terms.time,
+            ..SchemaRecord::new(schema, record.as_ref(), terms.generation)
+        };
+        verdict.accepted.0.insert(name.clone(), accepted);
     }
 }

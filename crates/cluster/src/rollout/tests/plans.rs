@@ -3,7 +3,7 @@
 use crate::rollout::{Plan, RenameRule, StateScan, WorkerSchema};
 use odeon_protocol::{
     Address,
-    deployment::{DescribedShape, MessageDescription, StateDescription, TypeDescription},
+    deployment::{DescribedShape, MessageDescription, StateDescription, StateTrial, TypeDescription},
     limits::STATE_BYTES_MAX,
     rollout::{RolloutTerms, Severity},
     shape::{Plain, SavedField, Shape, ShapeField, StateSchema, append_field, begin_state},
@@ -48,7 +48,7 @@ pub(super) fn worker(state: Option<StateDescription>, messages: Vec<MessageDescr
         args: of(""),
         state,
         messages,
-        aliases: Vec::new(),
+        ..TypeDescription::default()
     }])
 }
 
@@ -56,14 +56,22 @@ pub(super) fn worker(state: Option<StateDescription>, messages: Vec<MessageDescr
 pub(super) fn with_state(text: &str) -> WorkerSchema {
     let mut types = text.split(" <- ").map(of);
     worker(
-        Some(StateDescription { own: types.next().unwrap(), upgrades: types.collect(), purged: vec!["purged".into()] }),
+        Some(StateDescription {
+            own: types.next().unwrap(),
+            upgrades: types.collect(),
+            purged: vec!["purged".into(), "n.purged".into()],
+            ..StateDescription::default()
+        }),
         Vec::new(),
     )
 }
 
 fn with_message(id: u64, text: &str, reply: Plain) -> WorkerSchema {
     let reply = described(&Shape::Plain(reply));
-    worker(None, vec![MessageDescription { name: format!("m{id}"), type_ids: vec![id], shape: of(text), reply }])
+    worker(
+        None,
+        vec![MessageDescription { name: format!("m{id}"), type_ids: vec![id], shape: of(text), reply, item: None }],
+    )
 }
 
 pub(super) fn saved(shape: Shape, values: &[Vec<u8>]) -> Vec<u8> {
@@ -110,7 +118,7 @@ fn a_rename_without_was_is_refused_and_names_both_fields() {
 }
 
 #[test]
-fn a_rollback_and_a_first_deploy_suspect_only_fields_of_compatible_types() {
+fn a_first_deploy_suspects_only_fields_of_compatible_types() {
     for (old, new, is_refused) in [
         ("a notes:string", "a visits", false),
         ("a notes:{x}", "a visits:{y}", false),
@@ -122,10 +130,8 @@ fn a_rollback_and_a_first_deploy_suspect_only_fields_of_compatible_types() {
         let (mut first_deploy, mut scan) = (Plan::default(), StateScan::new(None, &after, false).under(rule));
         scan.check_state("t/key", "t", &saved(Shape::Struct(fields(old, ' ')), &[vec![0], vec![0]]));
         scan.finish(&mut first_deploy);
-        for plan in [first_deploy, Plan::compare_under(rule, &with_state(old), &after)] {
-            assert_eq!(plan.refusal(&RolloutTerms::default(), false).is_some(), is_refused, "{plan:#?}");
-            assert!(["`notes`", "`visits`"].iter().all(|field| plan.items().any(|item| item.text.contains(field))));
-        }
+        assert_eq!(first_deploy.refusal(&RolloutTerms::default(), false).is_some(), is_refused, "{first_deploy:#?}");
+        assert!(["`notes`", "`visits`"].iter().all(|field| first_deploy.items().any(|item| item.text.contains(field))));
         let over_running = plan(old, new, old, 0).refusal(&RolloutTerms::default(), false).unwrap();
         assert_eq!(over_running.contains("was ="), is_refused, "{over_running}");
     }
@@ -137,7 +143,6 @@ fn adding_removing_and_declared_renames_need_no_flag() {
         ("a", "a b", "`b` is added"),
         ("a b", "a", "stay in the saved states"),
         ("a b>c", "a", "purge = [\"b\", \"c\"]"),
-        ("n:{a}", "n:{a,b}", "A rollback would drop"),
         ("a", "a>b", "`a` is renamed to `b`"),
         ("a>b", "b>c", "`b` is renamed to `c`"),
     ] {
@@ -148,8 +153,46 @@ fn adding_removing_and_declared_renames_need_no_flag() {
 }
 
 #[test]
+fn a_field_within_another_is_removed_only_if_it_is_purged() {
+    for stored in ["n:{a,b}", "n:{b}"] {
+        assert_worst(&plan("n:{a,b}", "n:{a}", stored, 1), Severity::DataLoss, &["purge = \"n.b\"", "t/key"]);
+    }
+    assert_worst(&plan("n:{a,b}", "n:{a}", "n:{a}", 1), Severity::RollbackCondition, &["`n.b` is removed"]);
+    assert_worst(&plan("n:{a}", "n:{a}  c", "n:{a,b}", 1), Severity::Note, &["`n.b` is lost permanently"]);
+    assert_worst(&plan("n:{a}", "n:{a,b}", "n:{a}", 1), Severity::RollbackCondition, &["A rollback would drop"]);
+}
+
+#[test]
+fn an_upgrade_whose_earlier_type_omits_a_stored_field_is_refused() {
+    for new in ["euros note cents <- euros", "note cents <- euros"] {
+        assert_worst(
+            &plan("euros note", new, "euros note", 1),
+            Severity::Incompatible,
+            &["lacks the stored field `note`"],
+        );
+    }
+}
+
+#[test]
+fn the_trial_of_an_upgrade_is_summed_up() {
+    let old = with_state("cents");
+    let new = with_state("euros <- cents");
+    let mut plan = Plan::default();
+    let mut scan = StateScan::new(Some(&old), &new, false);
+    let [before, after] =
+        [("cents", 100), ("euros", 1)].map(|(name, value)| saved(Shape::Struct(fields(name, ' ')), &[vec![value]]));
+    assert!(scan.needs_trial("t", &before) && !scan.needs_trial("t", &after));
+    let trials =
+        [StateTrial::Loaded(Some(after.into())), StateTrial::Loaded(None), StateTrial::Failed("too odd".into())];
+    trials.into_iter().enumerate().for_each(|(key, trial)| scan.add_trial(&format!("t/{key}"), "t", &before, trial));
+    scan.finish(&mut plan);
+    assert_worst(&plan, Severity::Incompatible, &["too odd", "t/2"]);
+    assert_worst(&plan, Severity::Incompatible, &["2 stored states", "{cents: 100} of t/0 becomes {euros: 1}"]);
+}
+
+#[test]
 fn a_removal_that_a_rollback_cannot_undo_needs_no_flag_but_says_so() {
-    for (old, new) in [("a purged", "a"), ("n:{a,b}", "n:{a}")] {
+    for (old, new) in [("a purged", "a"), ("n:{a,purged}", "n:{a}")] {
         assert_worst(&plan(old, new, old, 1), Severity::RollbackCondition, &["A rollback does not restore them"]);
     }
 }
@@ -170,7 +213,8 @@ fn a_dormant_state_of_an_earlier_version_is_checked() {
     assert_worst(&plan("a>b", "b", "a", 1), Severity::DataLoss, &["was = \"a\"", "t/key"]);
     assert_worst(&plan("a b <- a", "a b", "a", 1), Severity::DataLoss, &["has not been upgraded"]);
     assert_worst(&plan("a", "a b", "a old", 1), Severity::Note, &["purge = \"old\""]);
-    assert_worst(&plan("a", "a old", "a old", 1), Severity::Note, &["an earlier version left"]);
+    assert_worst(&plan("a", "a old", "a old", 1), Severity::DataLoss, &["was = \"old\"", "t/key"]);
+    assert_worst(&plan("a", "a old>old", "a old", 1), Severity::Note, &["an earlier version left"]);
     assert_worst(&plan("a", "a old:string", "a old", 1), Severity::Incompatible, &["t/key", "`old`"]);
 }
 
@@ -262,8 +306,8 @@ fn changed_messages_are_listed() {
 
 #[test]
 fn a_message_that_is_added_to_a_durable_type_names_its_effect_on_a_rollback() {
-    let state = StateDescription { own: of("a"), upgrades: Vec::new(), purged: Vec::new() };
-    let added = MessageDescription { name: "m1".into(), type_ids: vec![1], shape: of(""), reply: of("") };
+    let state = StateDescription { own: of("a"), ..StateDescription::default() };
+    let added = MessageDescription { name: "m1".into(), type_ids: vec![1], shape: of(""), reply: of(""), item: None };
     let plan = Plan::compare(&with_state("a"), &worker(Some(state), vec![added]));
     assert_worst(&plan, Severity::Note, &["rollback is refused while", "a task's result"]);
 }

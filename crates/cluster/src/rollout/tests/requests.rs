@@ -258,17 +258,20 @@ fn a_type_has_one_owner_and_a_mistyped_deployment_is_forgotten() {
 #[test]
 fn removed_variables_and_stranded_names_are_announced() {
     let mut cluster = Cluster::with(&[]);
-    cluster.options.env = Some([("A".into(), "1".into())].into());
+    cluster.options.env = [("A".into(), Some("1".into())), ("KEPT".into(), Some("1".into()))].into();
     cluster.deploy(build(1));
     let pinned = Declaration { on: Some("h4".into()), ..declaration() }.into();
     cluster.directory.apply(&Command::Claim(odeon_protocol::directory::Claim {
         declaration: pinned,
         ..claim_of(1, "pinned", 4, 0)
     }));
-    cluster.options.env = Some([("B".into(), "secret".into())].into());
+    cluster.options.env = [("A".into(), None), ("B".into(), Some("secret".into()))].into();
     let Ok(Response::Begin(.., announcement)) = cluster.respond(build(1)) else { panic!("it begins") };
     assert_eq!(announcement.changes, ["env B is set", "env A is removed"]);
     assert!(announcement.warnings[0].starts_with("pinned will not run"), "{announcement:?}");
+    cluster.options.clears_env = true;
+    let Ok(Response::Begin(.., announcement)) = cluster.respond(build(1)) else { panic!("it begins") };
+    assert_eq!(announcement.changes, ["env B is set", "env A is removed", "env KEPT is removed"]);
 }
 
 #[test]

@@ -1,11 +1,16 @@
 //! The review of builds that start without a rollout.
 
-use super::plans::{fields, saved, with_state, worker};
+use super::plans::{described, fields, saved, with_state, worker};
 use crate::rollout::{
-    WorkerSchema,
+    Plan, WorkerSchema,
     start::{Admission, BuildGate, ChangedTypes, SchemaRecords, StartTerms},
 };
-use odeon_protocol::{WorkerId, limits::SCHEMA_RECORDS_MAX, shape::Shape};
+use odeon_protocol::{
+    WorkerId,
+    deployment::{MessageDescription, TypeDescription},
+    limits::SCHEMA_RECORDS_MAX,
+    shape::Shape,
+};
 
 #[derive(Default)]
 struct Store {
@@ -39,44 +44,51 @@ impl Store {
 }
 
 #[test]
-fn only_a_rename_between_compatible_types_is_refused_with_or_without_a_record() {
+fn a_build_that_would_lose_a_value_is_refused_with_or_without_a_record() {
     for (old, new, expected) in [
         ("cents", "balance", Err("was = \"cents\"")),
         ("cents", "balance:?u64", Err("`balance`")),
         ("n:{cents}", "n:{balance}", Err("`n.cents`")),
-        ("cents", "balance:string", Ok("`cents` is removed, and `balance` starts")),
-        ("a cents", "a", Ok("purge = \"cents\"")),
-        ("n:{cents} a", "n:{} a", Ok("`n.cents` is removed. The old values are lost")),
-        ("cents", "cents:string", Ok("field `cents`")),
-        ("cents", "cents>balance", Ok("")),
-        ("cents", "cents:u64 added", Ok("")),
-        ("cents", "euros <- cents", Ok("")),
-        ("cents", "cents:u64 <- cents factor", Ok("`cents` is read without a conversion")),
-        ("a purged", "a b", Ok("")),
+        ("n:{cents} a", "n:{} a", Err("purge = \"n.cents\"")),
+        ("cents", "cents:string", Err("field `cents`")),
+        ("euros note", "euros note cents <- euros", Err("lacks the stored field `note`")),
+        ("a cents", "a", Ok(())),
+        ("cents", "cents>balance", Ok(())),
+        ("cents", "cents:u64 added", Ok(())),
+        ("cents", "euros <- cents", Ok(())),
+        ("a purged", "a b", Ok(())),
     ] {
         for mut store in [Store::default(), Store::recording(old)] {
             match (store.start(new, &[old]), expected) {
-                (Ok(text), Ok("")) => assert_eq!(text, "", "{new}"),
-                (Ok(text), Ok(words)) | (Err(text), Err(words)) => {
-                    assert!(text.contains(words) && text.contains("t/0"), "{new}: {text}");
-                }
+                (Ok(text), Ok(())) => assert_eq!(text, "", "{new}"),
+                (Err(text), Err(words)) => assert!(text.contains(words) && text.contains("t/0"), "{new}: {text}"),
                 (found, _) => panic!("{new}: {found:?}"),
             }
         }
     }
+    assert!(Store::recording("cents").start("balance:string", &["cents"]).unwrap_err().contains("Their types differ"));
 }
 
 #[test]
 fn a_field_that_is_only_carried_is_not_a_rename() {
     assert_eq!(Store::recording("a").start("a b", &["a old"]), Ok(String::new()));
-    assert!(Store::default().start("a b", &["a old", "a"]).is_ok());
-    assert!(Store::default().start("a b", &["a", "a old"]).is_err());
 }
 
 #[test]
-fn a_program_that_ran_before_there_were_records_keeps_running() {
+fn the_value_of_a_removed_field_returns_only_with_a_schema_that_had_it() {
+    let mut store = Store::recording("a note");
+    for schema in ["a", "a:u64"] {
+        assert_eq!(store.start(schema, &["a note"]), Ok(String::new()));
+    }
+    assert!(store.start("a:u64 note", &["a note"]).unwrap_err().contains("was = \"note\""));
+    assert_eq!(store.start("a note", &["a note"]), Ok(String::new()));
+}
+
+#[test]
+fn without_a_record_the_build_that_has_saved_last_keeps_running() {
     let problems = Store::default().start("balance", &["cents", "balance cents"]).unwrap();
     assert!(problems.contains("`cents` is removed and `balance` is added"), "{problems}");
+    assert!(Store::default().start("cents", &["cents", "balance"]).is_err());
     assert!(Store::recording("balance").start("cents", &["cents", "balance"]).is_err());
 }
 
@@ -87,7 +99,7 @@ fn an_accepted_loss_is_remembered_and_both_builds_can_restart() {
     store.terms.allow_data_loss = true;
     assert!(store.start("balance", &["cents"]).unwrap().contains("`cents`"));
     store.terms.allow_data_loss = false;
-    assert!(ChangedTypes::new(&store.records, &with_state("balance")).is_empty());
+    assert!(!ChangedTypes::new(&store.records, &with_state("balance")).needs_states());
     for schema in ["balance", "cents", "balance"] {
         assert!(store.start(schema, &["cents", "balance"]).unwrap().contains("is removed"));
     }
@@ -104,26 +116,37 @@ fn without_states_a_rename_is_refused_only_beside_a_running_worker() {
 }
 
 #[test]
-fn an_upgrade_that_was_added_too_late_is_reported() {
-    let problems = Store::recording("euros").start("euros <- cents", &["euros cents"]).unwrap();
-    assert!(problems.contains("purge = \"euros\""), "{problems}");
+fn an_upgrade_that_was_added_too_late_is_refused() {
+    let refusal = Store::recording("euros").start("euros <- cents", &["euros cents"]).unwrap_err();
+    assert!(refusal.contains("purge = \"euros\""), "{refusal}");
 }
 
 #[test]
-fn a_new_type_with_the_fields_of_a_missing_one_is_reported() {
-    for (stored, count) in [("cents", 1), ("visits", 0)] {
-        let changed = ChangedTypes::new(&SchemaRecords::default(), &with_state("cents"));
+fn a_new_type_with_the_fields_and_messages_of_a_missing_one_is_refused() {
+    let mut former = WorkerSchema::default();
+    former.types.insert("former".into(), with_state("cents").types["t"].clone());
+    let records = SchemaRecords::default().for_deployed(&former, 1);
+    let alone = Some(vec!["t".to_owned()]);
+    let both = Some(vec!["t".to_owned(), "former".to_owned()]);
+    for (stored, program, is_refused) in
+        [("cents", &alone, true), ("visits", &alone, false), ("cents", &both, false), ("cents", &None, false)]
+    {
+        let changed = ChangedTypes::new(&records, &with_state("cents")).among(program.clone());
         let mut review = changed.review();
         review.check_state("former/a", "former", 1, &saved(Shape::Struct(fields(stored, ' ')), &[vec![1]]));
-        let problems = review.finish(&StartTerms::default()).accepted.problems(0);
-        assert_eq!(problems.iter().filter(|text| text.contains("was = \"former\"")).count(), count, "{problems:?}");
+        let refusal = review.finish(&StartTerms::default()).refused.remove("t");
+        assert_eq!(refusal.is_some_and(|text| text.contains("was = \"former\"")), is_refused, "{stored} {program:?}");
     }
 }
 
 #[test]
-fn a_type_that_is_no_longer_durable_is_reported() {
-    let problems = Store::recording("cents").start_build(&worker(None, Vec::new()), &["cents"]).unwrap();
-    assert!(problems.contains("not durable any more"), "{problems}");
+fn a_type_that_is_no_longer_durable_waits_for_its_review_and_is_refused() {
+    let mut store = Store::recording("cents");
+    let mut gate = BuildGate::default();
+    let build = worker(None, Vec::new());
+    gate.described(WorkerId(1), build.clone(), &store.records);
+    assert_eq!(gate.admission(WorkerId(1), "t"), Admission::Pending);
+    assert!(store.start_build(&build, &["cents"]).unwrap_err().contains("not durable any more"));
 }
 
 #[test]
@@ -142,7 +165,10 @@ fn processes_share_a_review_until_it_is_refused_or_another_build_has_run() {
     let (mut gate, [one, two]) = (BuildGate::default(), [1, 2].map(WorkerId));
     gate.hold(one);
     assert_eq!([one, two].map(|process| gate.admission(process, "t")), [Admission::Pending, Admission::Open]);
-    assert_eq!([one, two].map(|process| gate.described(process, with_state("a"))), [Some(1), None]);
+    assert_eq!(
+        [one, two].map(|process| gate.described(process, with_state("a"), &SchemaRecords::default())),
+        [Some(1), None]
+    );
     assert_eq!(["t", "other"].map(|name| gate.admission(two, name)), [Admission::Pending, Admission::Open]);
     assert_eq!(gate.reviewed(1, None), [one, two]);
     assert!(gate.admission(one, "t") == Admission::Open && gate.is_undecided(one));
@@ -150,10 +176,46 @@ fn processes_share_a_review_until_it_is_refused_or_another_build_has_run() {
     gate.release(two);
     let restart = |gate: &mut BuildGate, schema| {
         gate.release(one);
-        gate.described(one, with_state(schema))
+        gate.described(one, with_state(schema), &SchemaRecords::default())
     };
     assert_eq!(["a", "b", "a"].map(|schema| restart(&mut gate, schema)), [None, Some(2), Some(3)]);
     gate.reviewed(3, Some([("t".into(), "why".into())].into()));
     assert_eq!(gate.admission(one, "t"), Admission::Refused("why"));
     assert_eq!(restart(&mut gate, "a"), Some(4));
+}
+
+/// Returns a build whose type is not durable, with these fields as its arguments, message, reply and stream items.
+fn volatile([args, shape, reply, item]: [&str; 4]) -> WorkerSchema {
+    let [args, shape, reply, item] =
+        [args, shape, reply, item].map(|text| described(&Shape::Struct(fields(text, ' '))));
+    let handler = MessageDescription { name: "Pay".into(), type_ids: vec![1], shape, reply, item: Some(item) };
+    WorkerSchema::described(vec![TypeDescription {
+        name: "t".into(),
+        args,
+        messages: vec![handler],
+        ..TypeDescription::default()
+    }])
+}
+
+#[test]
+fn beside_a_running_worker_every_part_of_a_type_gets_the_verdict_of_a_deploy() {
+    let old = volatile(["cents"; 4]);
+    for (index, subject) in ["the arguments", "the message", "the reply", "the stream items"].into_iter().enumerate() {
+        for (field, is_refused) in
+            [("balance", true), ("cents:string", true), ("cents>balance", false), ("cents:u64", false)]
+        {
+            let mut parts = ["cents"; 4];
+            parts[index] = field;
+            let new = volatile(parts);
+            assert_eq!(Plan::compare(&old, &new).losses().next().is_some(), is_refused, "{subject}: {field}");
+
+            let mut store = Store { records: SchemaRecords::default().for_deployed(&old, 1), ..Store::default() };
+            store.terms.running.insert("t".into());
+            let verdict = store.start_build(&new, &[]);
+            assert_eq!(verdict.is_err_and(|why| why.starts_with(subject)), is_refused, "{subject}: {field}");
+
+            store.terms.running.clear();
+            assert_eq!(store.start_build(&new, &[]), Ok(String::new()), "nothing has the old form");
+        }
+    }
 }

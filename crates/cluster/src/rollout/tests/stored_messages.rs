@@ -23,8 +23,13 @@ fn shape(text: &str) -> Shape {
 /// Returns a build whose durable type `t` has one handler.
 fn build(ids: &[u64], text: &str) -> WorkerSchema {
     let (own, reply) = (described(&shape("a")), described(&shape("")));
-    let handler =
-        MessageDescription { name: "Pay".into(), type_ids: ids.into(), shape: described(&shape(text)), reply };
+    let handler = MessageDescription {
+        name: "Pay".into(),
+        type_ids: ids.into(),
+        shape: described(&shape(text)),
+        reply,
+        item: None,
+    };
     worker(Some(StateDescription { own, ..StateDescription::default() }), vec![handler])
 }
 
@@ -68,21 +73,22 @@ impl Store {
 }
 
 #[test]
-fn every_change_of_a_waiting_message_is_harmless_refused_or_reported() {
-    for (new, expected) in [
-        (build(&[1], "amount"), Err("was = \"cents\"")),
-        (build(&[2], "cents"), Err("was = \"Pay\"")),
-        (build(&[2], "other:string"), Ok("no longer accepted")),
-        (build(&[1], "note:string"), Ok("`cents` is removed")),
-        (build(&[1], "cents:string"), Ok("cannot be read")),
-        (build(&[1], "cents>amount"), Ok("")),
-        (build(&[1, 2], "cents"), Ok("")),
-        (build(&[1], "cents:u64 added"), Ok("")),
+fn every_change_of_a_waiting_message_is_harmless_or_refused() {
+    // Without the previous handlers, only a rename is certain to be the fault of the new build.
+    for (new, expected, is_rename) in [
+        (build(&[1], "amount"), Err("was = \"cents\""), true),
+        (build(&[2], "cents"), Err("was = \"Pay\""), true),
+        (build(&[2], "other:string"), Err("no longer accepted"), false),
+        (build(&[1], "note:string"), Err("`cents` is removed"), false),
+        (build(&[1], "cents:string"), Err("cannot be read"), false),
+        (build(&[1], "cents>amount"), Ok(""), false),
+        (build(&[1, 2], "cents"), Ok(""), false),
+        (build(&[1], "cents:u64 added"), Ok(""), false),
     ] {
         for to in [None, Some("t/bob"), Some("vault")] {
             match (Store::new(Some(waiting(to))).start(&new), expected) {
                 (Ok(text), Ok("")) => assert_eq!(text, ""),
-                (Ok(text), Ok(words)) | (Err(text), Err(words)) => {
+                (Err(text), Err(words)) => {
                     assert!(text.contains(words) && text.contains("affects ann"), "{text}");
                 }
                 (found, _) => panic!("{to:?}: {found:?}, but {expected:?} was expected"),
@@ -94,7 +100,7 @@ fn every_change_of_a_waiting_message_is_harmless_refused_or_reported() {
         let mut first_deploy = StateScan::new(None, &new, false).with_stored_messages();
         first_deploy.check_state("ann", of, &state);
         first_deploy.finish(&mut plan);
-        assert_eq!(plan.refusal(&RolloutTerms::default(), false).is_some(), expected.is_err(), "{plan:?}");
+        assert_eq!(plan.refusal(&RolloutTerms::default(), false).is_some(), is_rename, "{plan:?}");
         assert_eq!(plan.items().next().is_none(), expected == Ok(""), "{plan:?}");
     }
 }
@@ -112,12 +118,15 @@ fn a_renamed_field_is_refused_beside_a_running_worker_until_the_loss_is_accepted
     store.terms.allow_data_loss = true;
     assert!(store.start(&build(&[1], "amount")).unwrap().contains("`cents`"));
     store.terms.allow_data_loss = false;
-    assert!(store.start(&build(&[1], "cents")).unwrap().contains("`amount`"), "going back is never refused");
+    assert!(store.start(&build(&[1], "cents")).unwrap().contains("`amount`"), "the loss stays accepted");
 }
 
 #[test]
-fn without_a_record_a_rename_is_reported_once() {
+fn without_a_record_a_rename_needs_to_be_accepted_once() {
     let mut store = Store { records: SchemaRecords::default(), ..Store::new(Some(waiting(Some("t/bob")))) };
-    assert!(store.start(&build(&[1], "amount")).unwrap().contains("`cents` is removed and `amount` is added"));
+    assert!(store.start(&build(&[1], "amount")).unwrap_err().contains("`cents` is removed and `amount` is added"));
+    store.terms.allow_data_loss = true;
+    assert!(store.start(&build(&[1], "amount")).is_ok());
+    store.terms.allow_data_loss = false;
     assert_eq!(store.start(&build(&[1, 2], "amount")), Ok(String::new()));
 }

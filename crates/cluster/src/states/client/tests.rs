@@ -11,6 +11,8 @@ struct Harness {
     replies: Vec<(&'static str, Result<StateOutcome, Reason>)>,
     missed: Vec<(NodeId, u64)>,
     incomplete: Option<u64>,
+    /// What every load finds.
+    stored: Option<StateSave>,
 }
 
 impl Harness {
@@ -38,7 +40,7 @@ impl Harness {
             _ if loads == 0 => StateReply::Failed("the reply is full".into()),
             _ => {
                 loads -= 1;
-                StateReply::Loaded(None)
+                StateReply::Loaded(self.stored.clone())
             }
         };
         let is_whole = self.incomplete != Some(host);
@@ -98,6 +100,43 @@ fn new_loads_pass_a_backlog_without_starving_it() {
     }
     let count = |name| harness.replies.iter().filter(|(of, outcome)| *of == name && outcome.is_ok()).count();
     assert!(count("new") >= 7 && count("backlog") >= 7, "{:?}", harness.replies);
+}
+
+/// Returns the bytes of all states that the client holds.
+fn held_bytes(harness: &Harness) -> usize {
+    let found = harness.client.requests.values().filter_map(|asked| asked.latest.as_ref());
+    harness.client.bytes + found.map(StateSave::bytes).sum::<usize>()
+}
+
+#[test]
+fn many_large_loads_hold_few_bytes_however_fast_each_replica_is() {
+    let state = StateBytes::from(vec![0_u8; 3 << 20]);
+    let id = SaveId { epoch: 0, number: 1 };
+    let stored = StateSave { name: "large".into(), id, type_name: "t".into(), at: 0, state: Some(state.clone()) };
+    for turns in [vec![1_u64, 2, 3], vec![1, 2], vec![1, 1, 1, 1, 1, 1, 2], vec![1, 2, 1, 2, 1, 2, 3]] {
+        let mut harness = Harness { stored: Some(stored.clone()), ..Harness::default() };
+        harness.handle((0..400).map(|_| load("large")).collect());
+        for host in turns.repeat(1000) {
+            harness.answer(host, 4);
+            assert!(held_bytes(&harness) < 2 * STATES_LINGERING_BYTES, "{turns:?}");
+        }
+        let is_loaded = |outcome: &_| matches!(outcome, Ok(StateOutcome::Loaded(Some(_))));
+        assert_eq!(harness.replies.iter().filter(|(_, outcome)| is_loaded(outcome)).count(), 400, "{turns:?}");
+        assert_eq!(harness.client.loaded_bytes, 0);
+    }
+}
+
+#[test]
+fn saves_for_a_silent_replica_do_not_fill_the_queue() {
+    let mut harness = Harness::default();
+    for _ in 0..100 {
+        harness.handle(vec![save_of_size("large", 3 << 20)]);
+        [1, 2].into_iter().for_each(|host| harness.answer(host, 0));
+    }
+    assert_eq!(harness.replies, vec![("large", Ok(StateOutcome::Saved)); 100]);
+    harness.pass(LINGER);
+    harness.answer(3, 0);
+    assert_eq!(harness.missed, [(node(3), 100)]);
 }
 
 #[test]

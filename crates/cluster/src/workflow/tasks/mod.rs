@@ -21,7 +21,7 @@ use odeon_protocol::limits::{TASK_INPUTS_BYTES, TASK_RESULT_BYTES_MAX, TASKS_PER
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 const RETRY_DELAY: Duration = Duration::from_secs(1);
-const RETRY_DELAY_MAX: Duration = Duration::from_secs(60);
+pub(super) const RETRY_DELAY_MAX: Duration = Duration::from_secs(60);
 /// This many crashes in a row usually have another cause than the task, so they do not delay it.
 const EXCUSED_CRASHES: u32 = 2;
 /// The size of a stored task without its key and its messages, roughly.
@@ -108,6 +108,19 @@ impl Tasks {
         self.uncommitted.retain(|(_, other)| **other != *key);
         self.ready.retain(|(other, _)| **other != *key);
         record.tasks.remove(key)
+    }
+
+    /// Makes a task without a running attempt continue now. A failure that its handler has not taken yet is dropped.
+    ///
+    /// The task may be active already, because the request has woken its actor.
+    pub fn retry(&mut self, record: &mut WorkflowRecord, key: &str, now: UnixMillis) {
+        let is_stalled = |task: &StoredTask| task.retry_at.is_some() || task.has_failed();
+        if record.tasks.get(key).is_some_and(is_stalled)
+            && let Some(mut task) = self.remove(record, key)
+        {
+            task.outcome.take_if(|outcome| matches!(outcome, TaskOutcome::Failed(_)));
+            record.tasks.insert(key.into(), StoredTask { retry_at: Some(now), ..task });
+        }
     }
 
     /// Activates the tasks whose backoff has ended. They continue once `version` is committed.

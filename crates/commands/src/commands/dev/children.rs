@@ -1,6 +1,7 @@
 //! Runs the child processes of `odeon dev --reload`.
 
-use crate::{failure, local_hosts::dev_directory, output};
+use super::data::temporary_directory;
+use crate::{failure, output};
 use rustix::process::{Pid, Signal, kill_process_group};
 use std::{
     io,
@@ -24,7 +25,7 @@ pub(super) enum Outcome {
 pub(super) async fn run_deploy(words: &[String], worker_args: &[String]) -> io::Result<Outcome> {
     let (mut command, mut worst) = (Command::new(std::env::current_exe()?), Outcome::Failed);
     // The next `odeon dev` clears that directory, including the files of an interrupted bundler.
-    command.args(words).arg("--").args(worker_args).env("TMPDIR", dev_directory());
+    command.args(words).arg("--").args(worker_args).env("TMPDIR", temporary_directory());
     let show = |line: String| {
         worst = worst.max(match line.strip_prefix("  - ").and_then(|item| item.split(':').next()) {
             Some("NO ROLLBACK") => Outcome::NeedsNoWayBack,

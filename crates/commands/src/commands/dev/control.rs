@@ -4,7 +4,7 @@
 
 use crate::{
     failure::{CommandFailure, CommandOutcome, ExitStatus},
-    local_hosts::{LocalHosts, dev_directory, dev_socket},
+    local_hosts::{LocalHosts, dev_socket},
     output,
 };
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
@@ -94,8 +94,7 @@ pub(super) struct Control(UnixListener);
 impl Control {
     pub(super) fn listen() -> Result<Self, CommandFailure> {
         let path = dev_socket();
-        let listener = std::fs::create_dir_all(dev_directory()).and_then(|()| UnixListener::bind(&path));
-        listener
+        UnixListener::bind(&path)
             .map(Self)
             .map_err(|error| CommandFailure::failed(format!("dev: cannot listen at {}: {error}", path.display())))
     }

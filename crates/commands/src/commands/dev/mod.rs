@@ -2,6 +2,7 @@
 
 mod children;
 mod control;
+mod data;
 mod program;
 mod reload;
 mod sources;
@@ -10,7 +11,7 @@ use crate::{
     args::DevArgs,
     failure::{CommandFailure, CommandOutcome},
     from_environment,
-    local_hosts::{LocalHosts, Plan, dev_directory, dev_runs},
+    local_hosts::{LocalHosts, Plan, dev_directory, dev_runs, members_in},
     output,
     signals::StopSignals,
 };
@@ -21,7 +22,7 @@ use odeon_protocol::{
 };
 use program::Program;
 use serde_json::{Value, json};
-use std::{collections::BTreeMap, ffi::OsString};
+use std::{collections::BTreeMap, ffi::OsString, path::Path};
 
 /// Runs until SIGINT or SIGTERM, then stops everything it started.
 pub(crate) async fn run(args: DevArgs, as_json: bool) -> CommandOutcome {
@@ -32,9 +33,14 @@ pub(crate) async fn run(args: DevArgs, as_json: bool) -> CommandOutcome {
         true => (Vec::new(), Program::all(&args.paths).map_err(|why| CommandFailure::usage(format!("dev: {why}")))?),
         false => (args.paths.iter().map(|path| absolute(path)).collect::<Result<_, _>>()?, Vec::new()),
     };
-    let root = dev_directory();
     let capabilities = args.capability.iter().map(|text| capability(text, args.hosts)).collect::<Result<_, _>>()?;
-    prepare(&root)?;
+    if dev_runs() {
+        let text = format!("dev: another `odeon dev` is running in {}. Stop it first", dev_directory().display());
+        return Err(CommandFailure::failed(text));
+    }
+    let root = data::prepare(args.fresh).map_err(|error| {
+        CommandFailure::failed(format!("dev: cannot prepare {}: {error}", dev_directory().display()))
+    })?;
     let control = Control::listen()?;
     // Only the workers know the names of their listeners. Each listener gets its declared port on the host's own address.
     let mut plan = Plan { hosts: args.hosts, workers, capabilities, shows_logs: true, ..Plan::default() };
@@ -43,7 +49,7 @@ pub(crate) async fn run(args: DevArgs, as_json: bool) -> CommandOutcome {
     if args.reload && from_environment::<OsString>("ODEON_PROCESSES").is_none() {
         plan.environment.push(("ODEON_PROCESSES".to_owned(), "1".to_owned()));
     }
-    let mut hosts = LocalHosts::start(&plan, &root).await?;
+    let mut hosts = start(&plan, &root).await?;
     let mut signals = StopSignals::new()?;
     show(&hosts, as_json).await?;
     tokio::select! {
@@ -87,18 +93,16 @@ fn capability(text: &str, hosts: u8) -> Result<(Option<u8>, String), CommandFail
     }
 }
 
-/// Deletes the data of the previous run, unless that run is still going.
-fn prepare(root: &std::path::Path) -> CommandOutcome {
-    if dev_runs() {
-        let text = format!("dev: another `odeon dev` is running in {}. Stop it first", root.display());
+/// Starts the hosts, which continue with the data of earlier runs.
+async fn start(plan: &Plan, root: &Path) -> Result<LocalHosts, CommandFailure> {
+    const FRESH: &str = "To discard its states and deployments, add --fresh";
+    let Some(last) = members_in(root).pop() else { return LocalHosts::start(plan, root).await };
+    if last > plan.hosts {
+        let text = format!("dev: the previous run in this directory had {last} hosts. Add --hosts {last}. {FRESH}");
         return Err(CommandFailure::failed(text));
     }
-    match std::fs::remove_dir_all(root) {
-        Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
-            Err(CommandFailure::failed(format!("dev: cannot clear {}: {error}", root.display())))
-        }
-        _ => Ok(()),
-    }
+    output::note(format!("continuing the previous run in this directory. {FRESH}"));
+    LocalHosts::start(plan, root).await
 }
 
 async fn show(hosts: &LocalHosts, as_json: bool) -> CommandOutcome {

@@ -30,7 +30,7 @@ enum ReloadError {
     Deploy,
     #[error(
         "the deployment was refused. Change the code, or add the flag that the error names to `odeon {0}`, or restart \
-         `odeon dev` to discard all states"
+         `odeon dev` with --fresh to discard all states"
     )]
     Refused(String),
 }

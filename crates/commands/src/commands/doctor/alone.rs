@@ -31,8 +31,8 @@ fn agent(failure: &CommandFailure, socket: &Path) -> Finding {
     if UnixStream::connect(socket).is_err_and(|error| error.kind() == io::ErrorKind::PermissionDenied) {
         return Finding::look("agent", &failure.text);
     }
-    let how = "On the first host, run `odeon agent --bootstrap`. On any other host, run `odeon agent --join HOST:7400 \
-        --token T` with a token from `odeon token create` on HOST";
+    let how = "On the first host, run `odeon agent --bootstrap`. On any other host, run `ODEON_TOKEN=T odeon agent \
+        --join HOST:7400` with a token from `odeon token create` on HOST";
     Finding::look("agent", format!("{}. {how}", failure.text))
 }
 

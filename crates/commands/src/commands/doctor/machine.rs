@@ -98,6 +98,11 @@ fn data_directory(disk: &DiskReport) -> Finding {
             format!("{free}. A voter with a full disk stops voting and cannot persist new data. Free up disk space");
         return Finding::look(what, text);
     }
+    if disk.is_in_memory {
+        let text =
+            format!("{free}, but it is in memory, so a reboot erases this host's states. Choose a disk with --data");
+        return Finding::look(what, text);
+    }
     Finding::good(what, free)
 }
 

@@ -30,7 +30,13 @@ pub(crate) struct ExportOptions {
 }
 
 /// Replaces the file only after the whole export has been written. Only its owner may read it.
-pub(crate) async fn export(client: &AgentClient, file: &Path, options: ExportOptions, as_json: bool) -> CommandOutcome {
+pub(crate) async fn export(
+    client: &AgentClient,
+    file: &Path,
+    overwrite: bool,
+    options: ExportOptions,
+    as_json: bool,
+) -> CommandOutcome {
     if file == Path::new("-") {
         return write_states(client, file, options, io::stdout()).await.map(drop);
     }
@@ -42,6 +48,12 @@ pub(crate) async fn export(client: &AgentClient, file: &Path, options: ExportOpt
         }
         Ok(_) if is_backup(file) => {
             return Err(wrong(file, "it is a backup, so it was not replaced. Choose another name"));
+        }
+        Ok(existing) if existing.len() > 0 && !overwrite => {
+            return Err(wrong(
+                file,
+                "it already exists, and its contents would be lost. Choose another name, or use --overwrite",
+            ));
         }
         _ => {
             let target = fs::canonicalize(file).or_else(|_| std::path::absolute(file)).map_err(io)?;

@@ -10,11 +10,15 @@ use crate::{
     failure::{CommandFailure, CommandOutcome},
     output,
 };
+use futures_util::{StreamExt, TryStreamExt, stream};
 use odeon::client::StoppedFolder;
 use odeon_protocol::{
     api::{NameRow, StateStore, Status, TypeRow, request},
     erase::CollectTree,
     operator::ImportedState,
+    shape::{Shape, details::Findings},
+    state::unhex,
+    table::{Row, has_tables},
 };
 use serde_json::json;
 use std::{
@@ -24,6 +28,7 @@ use std::{
     io,
     iter::{self, Peekable},
     path::Path,
+    pin::pin,
     time::{Duration, Instant},
 };
 use tokio::task::JoinSet;
@@ -31,9 +36,15 @@ use tokio::task::JoinSet;
 /// The imports that are in flight at once, and the size of their lines.
 const IN_FLIGHT_MAX: usize = 128;
 const IN_FLIGHT_BYTES_MAX: usize = 8 << 20;
-/// An import names at most this many states that the current build would reset.
-const WARNINGS_SHOWN: usize = 10;
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
+
+/// The flags of `odeon state import`.
+#[derive(Clone, Copy)]
+pub(crate) struct ImportOptions {
+    pub(crate) replace: bool,
+    pub(crate) partial: bool,
+    pub(crate) allow_data_loss: bool,
+}
 
 /// The export that is being imported.
 struct Source<'a> {
@@ -81,23 +92,15 @@ async fn awaits_import(client: &AgentClient) -> Result<bool, CommandFailure> {
 /// What the cluster knows about the names in a file.
 #[derive(Default)]
 struct KnownNames {
-    /// The names whose actors would refuse an import.
-    running: BTreeSet<String>,
     type_of: BTreeMap<String, String>,
     types: BTreeSet<String>,
 }
 
 impl KnownNames {
-    async fn fetch(client: &AgentClient, replace: bool) -> Result<Self, CommandFailure> {
-        let may_run = replace || awaits_import(client).await?;
+    async fn fetch(client: &AgentClient) -> Result<Self, CommandFailure> {
         let names: Vec<NameRow> = client.call(request::Names).await?;
         let types: Vec<TypeRow> = client.call(request::Types).await?;
         Ok(Self {
-            running: names
-                .iter()
-                .filter(|row| !may_run && row.state == "live")
-                .map(|row| row.name.clone())
-                .collect_tree(),
             types: types
                 .into_iter()
                 .map(|row| row.type_name)
@@ -120,6 +123,7 @@ fn check(source: &Source<'_>, known: &KnownNames, partial: bool) -> Result<u64, 
     let Source { file, input, .. } = source;
     let (mut seen, mut counted, mut needs_count) = (BTreeSet::new(), None, false);
     let (mut found_rows, mut counted_rows) = (0, 0_u64);
+    let mut has_any_table = false;
     for line in lines(file, input) {
         match line? {
             (_, Line::Count { states, rows }) => {
@@ -127,13 +131,11 @@ fn check(source: &Source<'_>, known: &KnownNames, partial: bool) -> Result<u64, 
                 counted_rows = counted_rows.saturating_add(rows);
             }
             (_, Line::Row(_)) => found_rows += 1,
-            (number, Line::State(ImportedState { name, type_name, .. }, has_format)) => {
+            (number, Line::State(ImportedState { name, type_name, state, .. }, has_format)) => {
+                has_any_table = has_any_table || has_tables(&unhex(&state).unwrap_or_default());
                 let at = |why: &str| source.wrong_at(number, format_args!("{name}: {why}. Nothing was imported"));
                 if let Some(expected) = known.expected_type(&name).filter(|expected| *expected != type_name) {
                     return Err(at(&format!("this name has type {expected}, but the line's type is {type_name}")));
-                }
-                if known.running.contains(&name) {
-                    return Err(at("an actor holds this name. Stop it first, or use --replace"));
                 }
                 if !seen.insert(name.clone()) {
                     return Err(at("an earlier line has the same name"));
@@ -154,7 +156,7 @@ fn check(source: &Source<'_>, known: &KnownNames, partial: bool) -> Result<u64, 
         _ => return Ok(found),
     };
     if partial {
-        if found_rows != counted_rows {
+        if found_rows != counted_rows || counted.is_none() && has_any_table {
             output::note(
                 "warning: the file is not a complete export. Tables and large outboxes get only the rows that it has",
             );
@@ -163,6 +165,39 @@ fn check(source: &Source<'_>, known: &KnownNames, partial: bool) -> Result<u64, 
     } else {
         Err(wrong(file, format_args!("{problem}. Nothing was imported. Use --partial to import it anyway")))
     }
+}
+
+/// Has the agent check each state against the stored one, and checks the states and rows against the code that will load them.
+async fn check_states(client: &AgentClient, source: &Source<'_>, options: ImportOptions) -> CommandOutcome {
+    let ImportOptions { replace, allow_data_loss, .. } = options;
+    let refusal = |number, why: &str| source.wrong_at(number, format_args!("{why}. Nothing was imported"));
+    let check_line = async |line| {
+        let (number, line) = line?;
+        let Line::State(state, _) = &line else { return Ok((number, line, Vec::new())) };
+        let checked =
+            client.call(request::CheckImport(ImportedState { replace, allow_data_loss, ..state.clone() })).await;
+        let shapes =
+            checked.map_err(|failure| CommandFailure::new(failure.code, refusal(number, &failure.text).text))?;
+        Ok::<_, CommandFailure>((number, line, shapes))
+    };
+    let mut checks = pin!(stream::iter(lines(source.file, &source.input)).map(check_line).buffered(IN_FLIGHT_MAX));
+    let mut detailed_rows: Vec<Option<Shape>> = Vec::new();
+    while let Some((number, line, shapes)) = checks.try_next().await? {
+        let Line::Row(row) = line else {
+            detailed_rows = shapes.iter().map(|shape| Shape::read(&unhex(shape.as_ref()?)?)).collect();
+            continue;
+        };
+        if let Some(why) = row.and_then(|(table, _, row)| loss_in_row(&row, detailed_rows.get(table)?.as_ref()?)) {
+            return Err(refusal(number, &format!("{why}. To import it anyway, pass --allow-data-loss")));
+        }
+    }
+    Ok(())
+}
+
+fn loss_in_row(row: &Row, detailed: &Shape) -> Option<String> {
+    let mut findings = Findings::default();
+    findings.check("", &Shape::read(row.shape.bytes())?, detailed, &row.value);
+    findings.unparsed.or(findings.merged)
 }
 
 /// Writes the rows that follow a state, and returns the state that has them.
@@ -183,19 +218,14 @@ async fn with_rows(
     Ok(state)
 }
 
-pub(crate) async fn import(
-    client: &AgentClient,
-    file: &Path,
-    replace: bool,
-    partial: bool,
-    as_json: bool,
-) -> CommandOutcome {
+pub(crate) async fn import(client: &AgentClient, file: &Path, options: ImportOptions, as_json: bool) -> CommandOutcome {
     let source = Source::open(client, file).await?;
-    let total = check(&source, &KnownNames::fetch(client, replace).await?, partial)?;
+    let total = check(&source, &KnownNames::fetch(client).await?, options.partial)?;
+    check_states(client, &source, options).await?;
     tokio::select! {
-        stored = store(client, &source, total, replace, as_json) => stored,
+        stored = store(client, &source, total, options.replace, as_json) => stored,
         _ = crate::signals::wait() => {
-            output::note("The import was interrupted. Each state is either imported whole or unchanged, and the command can be repeated");
+            output::note("The import was interrupted. Each state is either imported whole or unchanged, and the command can be repeated with --replace");
             std::process::exit(INTERRUPTED)
         }
     }
@@ -203,9 +233,11 @@ pub(crate) async fn import(
 
 async fn store(client: &AgentClient, source: &Source<'_>, total: u64, replace: bool, as_json: bool) -> CommandOutcome {
     let (mut in_flight, mut bytes, mut count, mut unnamed, mut reported) = (JoinSet::new(), 0, 0, 0, Instant::now());
-    let (mut lines, mut warnings) = (lines(source.file, &source.input).peekable(), 0);
+    let mut lines = lines(source.file, &source.input).peekable();
     let interrupted = |number, count, CommandFailure { code, text, .. }| {
-        let text = format!("{text}. At least {count} of {total} states were imported, and the command can be repeated");
+        let text = format!(
+            "{text}. At least {count} of {total} states were imported, and the command can be repeated with --replace"
+        );
         CommandFailure::new(code, source.wrong_at(number, text).text)
     };
     while lines.peek().is_some() || !in_flight.is_empty() {
@@ -224,12 +256,6 @@ async fn store(client: &AgentClient, source: &Source<'_>, total: u64, replace: b
         } else if let Some(done) = in_flight.join_next().await {
             let (number, size, done) = done.map_err(CommandFailure::failed)?;
             let done = done.map_err(|failure| interrupted(number, count, failure))?;
-            if let Some(warning) = done.warning.as_ref().filter(|_| warnings < WARNINGS_SHOWN) {
-                output::note(output::printable(&format!(
-                    "warning: {warning}. Deploy a build that reads it before you use the actor"
-                )));
-                warnings += 1;
-            }
             (bytes, count, unnamed) = (bytes - size, count + 1, unnamed + u64::from(!done.named));
         }
         if reported.elapsed() >= PROGRESS_INTERVAL {

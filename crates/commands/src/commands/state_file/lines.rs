@@ -101,6 +101,7 @@ fn parse(line: &str, last: &mut LastState) -> Result<Line, LineError> {
         state: hex(&state),
         declaration: text("declaration").ok(),
         replace: false,
+        allow_data_loss: false,
         epoch: None,
     };
     Ok(Line::State(imported, entry["format"].is_u64() && entry["counted"] != false))

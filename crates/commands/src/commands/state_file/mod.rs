@@ -13,7 +13,7 @@ mod lines;
 mod standalone;
 
 pub(super) use export::{ExportOptions, export};
-pub(super) use import::import;
+pub(super) use import::{ImportOptions, import};
 pub(super) use standalone::check_data_directory;
 
 use crate::failure::CommandFailure;

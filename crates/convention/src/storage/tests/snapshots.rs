@@ -140,5 +140,5 @@ async fn a_snapshot_that_lacks_a_part_is_refused() {
     write.open_table(parts).unwrap().remove((10, 1)).unwrap();
     write.commit().unwrap();
     let error_text = refused(&path);
-    assert!(error_text.contains("is missing part 1 of 2") && error_text.contains("Restore a backup"), "{error_text}");
+    assert!(error_text.contains("is missing part 1 of 2") && error_text.contains("`odeon recover`"), "{error_text}");
 }

@@ -222,6 +222,7 @@ impl Controller {
             router: self.parts.router.clone(),
             states: self.parts.states.clone(),
             questions: self.deployments.questions.clone(),
+            schemas: self.parts.schemas.clone(),
             state: deployment.review.clone(),
             name: name.to_owned(),
             duty,

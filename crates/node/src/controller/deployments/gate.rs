@@ -2,7 +2,7 @@
 
 use crate::{
     controller::{Controller, processes::with_remedy},
-    deployments::schemas::WorkerReview,
+    deployments::{schemas::WorkerReview, trials::StateTrials},
     observe::events::{EventLog, event},
 };
 use odeon_cluster::rollout::{WorkerSchema, start::Verdict};
@@ -29,29 +29,32 @@ fn report_verdict(log: &EventLog, host: &str, Verdict { refused, accepted }: &Ve
 
 impl Controller {
     /// Begins the review of a process that has listed its durable types.
-    pub(in crate::controller) fn review_process(&mut self, process: WorkerId) {
-        let worker = self.processes.workers.get(&process).filter(|_| self.processes.gate.awaits_description(process));
-        let Some(worker) = worker else { return };
-        if !worker.durable.is_empty() || worker.types.iter().any(|info| self.parts.schemas.records().has(&info.name)) {
-            return self.parts.router.control(process, &FromAgent::Describe { request: GATE_REQUEST });
+    pub(in crate::controller) fn review_process(&self, process: WorkerId) {
+        if self.processes.gate.awaits_description(process) {
+            self.parts.router.control(process, &FromAgent::Describe { request: GATE_REQUEST });
         }
-        self.processes.gate.release(process);
-        self.offer_process(process);
     }
 
     pub(in crate::controller) fn on_described(&mut self, process: WorkerId, samples: Vec<ShapeSample>) {
         let worker = self.processes.workers.get(&process).filter(|_| self.processes.gate.awaits_description(process));
         let Some(worker) = worker else { return };
-        if let Some(review) = self.processes.gate.described(process, WorkerSchema::new(samples, &worker.types)) {
+        let schema = WorkerSchema::new(samples, &worker.types);
+        let review = self.processes.gate.described(process, schema, &self.parts.schemas.records());
+        if let Some(review) = review {
             self.run_review(review, false);
         }
         self.offer_process(process);
     }
 
+    pub(in crate::controller) fn trials_by(&self, worker: Option<WorkerId>) -> StateTrials {
+        StateTrials { router: self.parts.router.clone(), questions: self.deployments.questions.clone(), worker }
+    }
+
     fn run_review(&self, number: u64, is_retry: bool) {
         let Some(build) = self.processes.gate.schema(number) else { return };
         let (file, allow_data_loss) = (self.parts.schemas.clone(), self.parts.config.allow_data_loss);
-        let review = WorkerReview { cluster: self.reporter.observer(), file, build, allow_data_loss };
+        let trials = self.trials_by(self.processes.gate.process_of(number));
+        let review = WorkerReview { cluster: self.reporter.observer(), file, build, trials, allow_data_loss };
         self.begin(self.parts.stop.clone().run_until_cancelled_owned(review.run()), move |controller, result| {
             let refused = match result.filter(|_| controller.processes.gate.schema(number).is_some()) {
                 None => return,

@@ -12,7 +12,12 @@ use crate::{
     observe::metrics::Metrics,
     stops,
 };
-use odeon_cluster::{Directory, evacuation::BLOCKED_AFTER, problems::host::outdated_deployment, rollout::HostRollout};
+use odeon_cluster::{
+    Directory,
+    evacuation::BLOCKED_AFTER,
+    problems::host::{missing_build, outdated_deployment},
+    rollout::HostRollout,
+};
 use odeon_convention::ConventionHandle;
 use odeon_protocol::api::{DeploymentHost, Problem};
 use serde_json::{Value, json};
@@ -51,10 +56,11 @@ impl Deployments {
         report
     }
 
-    /// Returns a problem for each deployment that needs rebuilding.
-    pub(super) fn outdated(&self) -> Vec<Problem> {
-        let problem = |(name, deployment): (&String, &Deployment)| {
-            deployment.rollout.needs_rebuilding().map(|(_, why)| outdated_deployment(name, why))
+    /// Returns a problem for each deployment that needs rebuilding, or whose build this host cannot get.
+    pub(super) fn problems(&self, fetches: &Fetches) -> Vec<Problem> {
+        let problem = |(name, Deployment { rollout, .. }): (&String, &Deployment)| {
+            let outdated = rollout.needs_rebuilding().map(|(_, why)| outdated_deployment(name, why));
+            outdated.or_else(|| Some(missing_build(&self.host_name, name, &fetches.failure(rollout.awaited_build()?)?)))
         };
         self.by_name.iter().filter_map(problem).collect()
     }

@@ -21,6 +21,7 @@ impl Controller {
         self.watchers.remove(process);
         self.remote_clients.remove(process);
         self.topics.forget_process(process);
+        self.closings.remove(&process).inspect(|closing| closing.cancel());
         if let Some(client) = self.processes.clients.remove(&process) {
             if let Some(why) = why {
                 warn!(%process, name = client.name, "client closed: {why}");
@@ -30,6 +31,10 @@ impl Controller {
         }
         let Some(worker) = self.processes.workers.get_mut(&process) else { return };
         worker.closed = true;
+        // The exit that the closed link causes may have been reported first.
+        if let Some(why) = why {
+            warn!(worker = worker.name, %process, "link closed: {why}");
+        }
         let unit = worker.unit;
         if unit == NO_UNIT {
             return self.worker_lost(process, &ExitCause::WorkerExited { code: 0 });
@@ -37,9 +42,6 @@ impl Controller {
         match worker.ended.clone() {
             Some(cause) => self.worker_lost(process, &cause),
             None => {
-                if let Some(why) = why {
-                    warn!(worker = worker.name, %process, "link closed: {why}");
-                }
                 // It may still be cleaning up. It is killed after a short wait, because a process without a link is useless.
                 self.processes.types.remove(process);
                 self.later(LINK_WAIT, move |controller| controller.kill_unlinked(unit, process));

@@ -167,7 +167,7 @@ mod tests {
         assert!(!table.offer_types(&[PROCESS]) && table.reviews_type("a"));
         assert_eq!(table.check_load(&records, PROCESS, "a/key", 0), Ok(()));
 
-        let review = table.gate.described(PROCESS, WorkerSchema::default()).unwrap();
+        let review = table.gate.described(PROCESS, WorkerSchema::default(), &Default::default()).unwrap();
         table.gate.reviewed(review, Some([("a".to_owned(), "a field was renamed".to_owned())].into()));
         assert!(table.offer_types(&[PROCESS]));
         assert!(!table.runs_type("a") && !table.awaits_type("a"));

@@ -36,8 +36,8 @@ pub(super) struct Reporter {
     schemas: SchemaFile,
     metrics: Arc<Metrics>,
     event_log: EventLog,
-    /// The deployments that needed rebuilding at the last reconciliation.
-    pub(super) outdated_deployments: Vec<Problem>,
+    /// The deployments that could not run at the last reconciliation.
+    pub(super) deployment_problems: Vec<Problem>,
     ages: ProblemAges,
     store_checked: Time,
     /// The cluster as it was at the last tick, once the agent has joined it.
@@ -78,7 +78,7 @@ impl Reporter {
             schemas: parts.schemas.clone(),
             metrics: parts.metrics.clone(),
             event_log: parts.event_log.clone(),
-            outdated_deployments: Vec::new(),
+            deployment_problems: Vec::new(),
             ages: ProblemAges::default(),
             store_checked: odeon_sys::clock::now(),
             view: None,

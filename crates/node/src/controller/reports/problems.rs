@@ -67,7 +67,7 @@ impl Reporter {
             );
         }
         found.extend(processes.refused_build(|_, _| true).map(|why| host::refused_build(name, &why)));
-        found.extend_from_slice(&self.outdated_deployments);
+        found.extend_from_slice(&self.deployment_problems);
         found.extend(processes.unsaved().iter().map(|of| host::unsaved(name, of, now)));
         let losses = self.event_log.recent(EventKind::ChangesLost, host::LOSS_REPORTED_FOR);
         found.extend(losses.iter().map(host::lost_changes));

@@ -132,6 +132,14 @@ impl Troupes {
         }
     }
 
+    /// Adds a member to each troupe whose members are all on hosts that are down. They count as lost only when those are declared dead.
+    pub(super) fn grow_stranded(&mut self, is_down: &dyn Fn(NodeId) -> bool) -> Vec<TroupeAction> {
+        for serial in self.kept.stranded(|member| member.node != self.here.node && is_down(member.node)) {
+            self.grow(serial, Purpose::Spare);
+        }
+        mem::take(&mut self.actions)
+    }
+
     /// Removes the members that were lost with their host or process.
     pub(super) fn members_lost(&mut self, lost: &dyn Fn(Direct) -> bool) -> Vec<TroupeAction> {
         self.kept.members_lost(lost).into_iter().for_each(|serial| self.publish(serial));

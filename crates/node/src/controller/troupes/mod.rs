@@ -119,6 +119,8 @@ impl Controller {
             let used = self.parts.router.troupe_used(self.here.place(serial));
             self.on_troupe(TroupeEvent::Used { serial, used, idle_for: self.parts.config.troupe_idle });
         }
+        let is_down = |node| self.parts.convention.liveness(node) == Liveness::Down;
+        self.troupes.grow_stranded(&is_down).into_iter().for_each(|action| self.act_on_troupe(action));
         let now = self.troupes.now();
         if self.troupes.lookups.take_refresh(now) {
             for troupe in self.parts.router.troupes_in_use() {

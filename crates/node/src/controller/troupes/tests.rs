@@ -80,6 +80,20 @@ fn a_member_that_is_placed_after_its_troupe_was_stopped_is_stopped() {
 }
 
 #[test]
+fn a_troupe_whose_members_are_on_hosts_that_are_down_gets_one_more() {
+    let mut creation = Creation::new(1);
+    creation.placed(Ok(MEMBER));
+    let Creation { mut troupes, troupe, .. } = creation;
+    let is_down = |node| node == MEMBER.node;
+    assert!(troupes.grow_stranded(&|_| false).is_empty());
+    assert!(matches!(troupes.grow_stranded(&is_down)[..], [TroupeAction::AddMember { .. }]));
+    assert!(troupes.grow_stranded(&is_down).is_empty(), "one is being placed");
+    let result = Ok(Direct { node: NodeId(3), ..MEMBER });
+    troupes.handle(TroupeEvent::MemberPlaced { serial: troupe.serial, purpose: Purpose::Spare, result });
+    assert!(troupes.grow_stranded(&is_down).is_empty());
+}
+
+#[test]
 fn a_member_of_a_troupe_of_an_earlier_incarnation_changes_nothing() {
     let mut creation = Creation::new(1);
     creation.placed(Ok(MEMBER));

@@ -88,7 +88,7 @@ impl Watched {
 }
 
 /// Returns whether no leader has renewed this host's lease recently.
-pub(super) fn is_alone(convention: &ConventionHandle) -> bool {
+pub(crate) fn is_alone(convention: &ConventionHandle) -> bool {
     let lease = *convention.lease().borrow();
     lease.lost || lease.pause_at <= odeon_sys::clock::now()
 }

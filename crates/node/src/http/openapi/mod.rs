@@ -28,7 +28,7 @@ fn document(types: &[TypeDetail]) -> Value {
             Success::Asked | Success::Told => fixed["requestBody"] = json!({ "content": content(json!({})) }),
             _ => {}
         }
-        if matches!(path, "/healthz" | "/readyz") {
+        if super::guard::is_probe(path) {
             fixed["security"] = json!([]);
         }
         paths[path][method] = fixed;
@@ -120,8 +120,7 @@ fn named(schema: &str) -> Value {
 }
 
 fn error() -> Value {
-    let fields =
-        json!({ "kind": { "type": "string" }, "message": { "type": "string" }, "may_have_run": { "type": "boolean" } });
+    let fields = json!({ "kind": { "type": "string" }, "message": { "type": "string" }, "may_have_run": { "type": "boolean" }, "class": { "type": "string" }, "data": {} });
     let error = json!({ "type": "object", "properties": fields, "required": ["kind", "message", "may_have_run"] });
     json!({ "type": "object", "properties": { "error": error }, "required": ["error"] })
 }

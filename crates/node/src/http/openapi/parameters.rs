@@ -52,7 +52,11 @@ fn meaning(name: &str) -> (Value, &'static str) {
         "settled" => (switch, "Wait until the message was handled"),
         "since" => (pattern(DURATION), "The maximum age, such as `10m`"),
         "sort" => (one_of(&["name", "mailbox", "handled"]), "The order. Only `name` can be combined with `after`"),
-        "strict" => (switch, "Refuse a message with unknown fields"),
+        "strict" => (
+            switch,
+            "With `true`, refuse every unknown field. With `false`, ignore it even if another field is omitted",
+        ),
+        "quorum" => (switch, "Also require that the host is in contact with a quorum of the voters"),
         "stuck" => (switch, "Only the deliveries that are stuck"),
         "table" => (text, "The field that holds the table, if the actor has several"),
         "timeout" => (pattern(DURATION), "How long to wait, such as `5s`. A tell needs `settled` for this"),

@@ -62,5 +62,5 @@ pub(super) const ROUTES: &[Route] = &[
     ("get", "/v1/deployments/{name}/history", List("Rollout"), &[], "List the rollouts of a deployment"),
     ("get", "/metrics", Text("text/plain"), &[], "Export metrics for Prometheus"),
     ("get", "/healthz", Text("text/plain"), &[], "Check that the agent is alive"),
-    ("get", "/readyz", Readiness, &[], "Check that the host is ready"),
+    ("get", "/readyz", Readiness, &["quorum"], "Check that the host is ready"),
 ];

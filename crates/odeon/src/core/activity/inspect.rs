@@ -71,6 +71,14 @@ pub(crate) fn unfinished_messages(head: &Head) -> usize {
     mailbox as usize + usize::from(running.is_some() && !is_on_thread)
 }
 
+/// Counts the messages that wait for their handler, without the runtime's own entries such as requests to stop.
+pub(crate) fn queued_messages(head: &Head) -> usize {
+    head.with_mailbox_and_body(|inbox, body| {
+        let entries = body.into_iter().flat_map(|body| body.batch.iter()).chain(inbox.queue.iter());
+        entries.filter_map(|entry| entry.envelope()).filter(|envelope| !envelope.is_fence()).count()
+    })
+}
+
 /// Returns the ask that each of these actors awaits. It blocks the thread until they have all run, but at most for `patience`.
 ///
 /// Each actor is woken without a cause. An ask that is then polled without having its reply describes itself.

@@ -4,12 +4,14 @@
 //! |---|---|
 //! | `counters` | counts each runner's messages, and chooses the samples |
 //! | `inspect` | describes one actor, or lists actors, on request |
+//! | `resumes` | chooses which parts of an `async` handler are timed |
 //! | `span` | traces an ask |
 //! | `stuck` | finds the handlers that do not finish |
 //! | `work` | estimates the CPU time of each actor |
 
 mod counters;
 pub(crate) mod inspect;
+mod resumes;
 pub(crate) mod span;
 pub(crate) mod stuck;
 #[cfg(test)]
@@ -17,6 +19,7 @@ mod tests;
 mod work;
 
 pub(crate) use counters::{HandlerCounters, HandlerKey};
+pub(crate) use resumes::Resumes;
 pub(crate) use work::WorkSample;
 
 use super::{cell::Head, clock, envelope::MessageTable};
@@ -112,6 +115,16 @@ impl ActivityLog {
     /// Records the CPU time of a sample.
     pub(crate) fn worked(&self, head: &Head, sample: WorkSample) {
         self.period.lock().work.add(head.identity.is_some().then_some(head.serial), sample);
+    }
+
+    /// Records the CPU time of a coroutine's step, or of a handler that has resumed after an await.
+    pub(crate) fn resumed(&self, head: &Head, nanos: u64) {
+        self.period.lock().work.add_resumed(head.identity.is_some().then_some(head.serial), nanos);
+    }
+
+    /// Returns the number of messages that an actor's unfinished sample stands for.
+    pub(crate) fn weight_of_unfinished(&self, serial: Serial) -> u64 {
+        self.unfinished.lock().get(&serial).map_or(1, |sample| sample.weight)
     }
 
     /// Records that the handler of a sample has finished.

@@ -21,6 +21,9 @@ struct Work(bool);
 struct Hang;
 
 #[message]
+struct ComputeLater(Duration);
+
+#[message]
 struct AskToHang(ActorRef<Clerk>);
 
 #[data]
@@ -64,6 +67,12 @@ impl Clerk {
 
     async fn ask_to_hang(&mut self, AskToHang(other): AskToHang) -> crate::Result {
         other.hang(Hang).timeout(Duration::from_secs(3600)).await
+    }
+
+    async fn compute_later(&mut self, ComputeLater(time): ComputeLater) {
+        tokio::time::sleep(Duration::from_millis(1)).await;
+        let began = Instant::now();
+        while began.elapsed() < time {}
     }
 
     fn order(&mut self, _: Order) {}
@@ -117,6 +126,22 @@ async fn every_message_and_error_is_counted_once_while_reports_are_taken() {
     let (clerk, slow) = (&totals["test.clerk"], &totals["test.slow"]);
     assert_eq!((clerk.count, clerk.errors, slow.count), (20 * 501, 10, 20));
     assert!(clerk.handler.count() > 0 && clerk.queue.count() > 0 && slow.queue.count() == 19, "{totals:?}");
+}
+
+#[tokio::test]
+async fn computing_after_an_await_counts_as_work() {
+    let system = System::local();
+    let clerk = system.create::<Clerk>(()).await.unwrap();
+    for _ in 0..10 {
+        clerk.ask(ComputeLater(Duration::from_millis(10))).await.unwrap();
+    }
+    let mut micros = 0;
+    let report = || system.inner.activity.report(system.inner.scheduler.take_counts(), |_| true);
+    until(|| {
+        micros += report().work.micros;
+        (micros >= 50_000).then_some(())
+    })
+    .await;
 }
 
 #[tokio::test]

@@ -38,6 +38,15 @@ impl WorkLog {
     pub(super) fn add(&mut self, actor: Option<Serial>, WorkSample { nanos, is_remote, weight }: WorkSample) {
         let (transport, handler) = (REMOTE_MESSAGE_NANOS * weight, nanos * weight);
         let (nanos, cost_of_moving) = if is_remote { (handler + transport, 0) } else { (handler, transport) };
+        self.add_work(actor, ActorWork { nanos, cost_of_moving });
+    }
+
+    /// Adds time that an actor has computed after an await.
+    pub(super) fn add_resumed(&mut self, actor: Option<Serial>, nanos: u64) {
+        self.add_work(actor, ActorWork { nanos, cost_of_moving: 0 });
+    }
+
+    fn add_work(&mut self, actor: Option<Serial>, ActorWork { nanos, cost_of_moving }: ActorWork) {
         self.total += nanos;
         if let Some(serial) = actor
             && (self.actors.len() < SAMPLED_ACTORS_MAX || self.actors.contains_key(&serial))

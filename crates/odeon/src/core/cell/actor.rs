@@ -31,6 +31,7 @@ use odeon_protocol::{
     control::WireCodec,
     limits::TELL_WAIT,
     planted::{self, Fault},
+    workflow::is_placeholder,
 };
 use parking_lot::Mutex;
 use std::{
@@ -148,7 +149,7 @@ impl Head {
         let identity = self.identity.as_ref()?;
         Some(Box::pin(async move {
             let saved = self.system.backend().load_state(identity.name.clone(), identity.epoch).await?;
-            saved.map(drop).ok_or(*error)
+            saved.filter(|state| !is_placeholder(&state.0)).map(drop).ok_or(*error)
         }))
     }
 
@@ -160,7 +161,7 @@ impl Head {
             None => self.system.backend().load_state(identity.name.clone(), identity.epoch).await?,
         };
         if let Some(saved) = saved {
-            let carried = durable.read(actor, &saved.0)?;
+            let carried = if is_placeholder(&saved.0) { Vec::new() } else { durable.read(actor, &saved.0)? };
             saves.workflow.load(self, &saved.0).await?;
             saves.loaded(&saved.0, carried);
         }
@@ -189,8 +190,8 @@ impl Head {
                     tracing::error!(actor = %self.label(), %error, "the final save failed; unsaved changes are lost");
                     if self.saves.as_ref().is_some_and(|saves| saves.fatal_error().is_some()) {
                         self.system.unsaved.note(self, 0, &error);
-                        self.system.unsaved.lose(self);
                     }
+                    self.system.unsaved.lose(self);
                     break;
                 }
                 self.wait_while(saves::RETRY, || true).await;

@@ -9,6 +9,7 @@ pub(crate) use entries::Entries;
 pub(crate) use mailbox::{Intake, Mailbox, NotTaken, OpenMailbox, end, forget_waiter, push, push_or_wait, signal};
 
 use super::{
+    activity::Resumes,
     current::CurrentMessage,
     envelope::MessageTable,
     handoff::Handoff,
@@ -104,8 +105,8 @@ pub(crate) struct CellBody {
     pub(crate) quantum: u16,
     /// Whether the duration of the next turn is measured.
     pub(crate) timed: bool,
-    /// Whether the parked handler is being timed.
-    pub(crate) is_sampled: bool,
+    /// It is set while the parked handler is being timed.
+    pub(crate) sampled: Option<Resumes>,
     /// Whether the actor was told to stop. It has either begun to stop, or would have done so next.
     pub(crate) told_to_stop: bool,
     /// Flags about saves and moves that are checked between two messages.
@@ -227,7 +228,7 @@ impl Head {
                 phase: CellPhase::Fresh,
                 quantum: 32,
                 timed: false,
-                is_sampled: false,
+                sampled: None,
                 told_to_stop: false,
                 checks: if durable.is_some_and(|policy| policy.always || policy.has_tables) {
                     WAITS_FOR_SAVES

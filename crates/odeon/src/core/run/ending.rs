@@ -7,7 +7,7 @@ use crate::{
         clock,
         envelope::{Envelope, MailboxEntry},
         handoff::{self, HANDS_OFF, HANDS_OFF_IF_FREE},
-        saves::{Exit, SavePoint},
+        saves::{ActorSaves, Exit, SavePoint},
         scheduler,
         scratch::panic_text,
         timers::Later,
@@ -16,7 +16,11 @@ use crate::{
     live::watch,
     supervision::ChildExited,
 };
-use odeon_protocol::{Address, ExitCause, Reason, control::WireCodec};
+use odeon_protocol::{
+    Address, ExitCause, Reason,
+    control::WireCodec,
+    planted::{self, Fault},
+};
 use std::{
     mem,
     panic::{AssertUnwindSafe, catch_unwind},
@@ -42,8 +46,24 @@ impl RunningCell<'_> {
             CellPhase::Starting => self.not_started(Error::StartFailed(format!("{}: {said}", self.head.label()))),
             CellPhase::Stopping => self.finish(ExitCause::Panicked(text), None),
             CellPhase::Deactivating => self.give_up_grant(ExitCause::Panicked(text)),
-            _ => self.fault(ExitCause::Panicked(text)),
+            _ => match self.head.saves.as_ref().filter(|saves| saves.existence.is_in_first_handler()) {
+                Some(saves) => self.erase_after_panic(saves, ExitCause::Panicked(text)),
+                None => self.fault(ExitCause::Panicked(text)),
+            },
         }
+    }
+
+    /// Deletes an actor whose first message has caused a panic, instead of restarting it (SV-10).
+    fn erase_after_panic(&mut self, saves: &ActorSaves, cause: ExitCause) -> NextStep {
+        // Dropping the interrupted handler may send something, which must be discarded with the rest.
+        drop(self.body().parked.take());
+        saves.begin_erasing(self.head, cause);
+        saves.workflow.note_erasing();
+        self.close_mailbox(|| Error::ActorStopped { text: self.head.label(), may_have_run: false });
+        self.body().phase = CellPhase::Stopping;
+        // SAFETY: this is the cell's runner (C-1), and nothing is parked.
+        let step = unsafe { self.task.stopping(self.scratch, &mut Context::from_waker(self.waker)) };
+        self.after(step)
     }
 
     /// Runs between two messages. Stops the actor if it has to hand its name over to the next instance and is ready to.
@@ -84,7 +104,9 @@ impl RunningCell<'_> {
             self.body().checks &= !HANDS_OFF;
             return None;
         }
-        if let Some(saves) = self.head.saves.as_ref().filter(|saves| saves.has_unsent_changes()) {
+        if let Some(saves) = self.head.saves.as_ref().filter(|saves| saves.has_unsent_changes())
+            && !planted::is(Fault::NoLastSave)
+        {
             // An actor that cannot be saved has to find that out while its mailbox is open, so that it can keep running.
             // SAFETY: this is the cell's runner (C-1), and nothing is parked.
             saves.save(self.task, unsafe { self.task.state() }, SavePoint::AfterHandler, None);
@@ -105,6 +127,7 @@ impl RunningCell<'_> {
         self.close_mailbox(|| Error::ActorStopped { text: head.label(), may_have_run: false });
         self.body().phase = CellPhase::Stopping;
         if let Some(saves) = &head.saves {
+            saves.hurry_sends();
             // An actor that moves also waits for its tasks before the last save.
             self.before_hook(saves, head.kind.async_hooks.stopping || head.departs());
             self.stop_workflow(saves);
@@ -239,7 +262,7 @@ impl RunningCell<'_> {
     /// Drops the actor and its context, and notifies the backend and the parent.
     fn exit(&mut self, cause: ExitCause, failure: Option<Error>) -> NextStep {
         drop(self.body().parked.take());
-        if self.body().is_sampled {
+        if self.body().sampled.is_some() {
             self.end_sample();
         }
         if let Some(table) = self.body().doing.take().filter(|table| !table.is_ask) {

@@ -15,7 +15,7 @@ mod workflow;
 pub(crate) use deactivation::{RELEASE, Reactivation, reloaded, take_reloaded};
 
 use super::{
-    activity::HandlerCounters,
+    activity::{HandlerCounters, Resumes},
     cell::{CellBody, CellPhase, CellState, Head, KILLED, RESUME},
     clock, current,
     envelope::{Envelope, MailboxEntry, MessageOrigin, MessageTable},
@@ -212,9 +212,13 @@ impl RunningCell<'_> {
     fn resume(&mut self) -> NextStep {
         let Some(parked) = self.body().parked.take() else { return NextStep::Go };
         self.publish_handler(self.body().doing);
-        match parked.poll(&mut Context::from_waker(self.waker)) {
+        let polled = match self.body().sampled.as_mut().and_then(Resumes::count) {
+            Some(weight) => self.poll_timed(parked, weight),
+            None => parked.poll(&mut Context::from_waker(self.waker)),
+        };
+        match polled {
             Ok(step) => {
-                if self.body().is_sampled {
+                if self.body().sampled.is_some() {
                     self.end_sample();
                 }
                 self.after(step)

@@ -2,12 +2,12 @@
 
 use super::{NextStep, RunningCell};
 use crate::core::{
-    activity::{Sample, WorkSample},
+    activity::{Resumes, Sample, WorkSample},
     clock,
     envelope::{Envelope, MessageOrigin, MessageTable},
-    scratch::PollStep,
+    scratch::{Parked, PollStep},
 };
-use std::sync::atomic::Ordering;
+use std::{sync::atomic::Ordering, task::Context};
 
 impl RunningCell<'_> {
     /// Counts and handles a message for which the fast counter did not suffice, and times it if it is due.
@@ -33,7 +33,7 @@ impl RunningCell<'_> {
             (None, _) => {}
             (Some(sample), PollStep::Parked) => {
                 log.keep_unfinished(head.serial, sample);
-                self.body().is_sampled = true;
+                self.body().sampled = Some(Resumes::FIRST);
             }
             (Some(_), _) if self.seat.is_none() => self.end_sample(),
             (Some(sample), _) => log.finished(head, sample),
@@ -57,10 +57,22 @@ impl RunningCell<'_> {
         Some(Sample { message: table.name, began: clock::fine(), weight })
     }
 
+    /// Resumes the sampled handler, and records `weight` times its time as work.
+    #[cold]
+    #[inline(never)]
+    pub(super) fn poll_timed(&self, parked: Parked, weight: u64) -> Result<PollStep, Parked> {
+        let log = &self.head.system.activity;
+        let began = clock::fine();
+        let polled = parked.poll(&mut Context::from_waker(self.waker));
+        let nanos = clock::fine().saturating_sub(began).saturating_mul(weight);
+        log.resumed(self.head, nanos.saturating_mul(log.weight_of_unfinished(self.head.serial)));
+        polled
+    }
+
     /// Records the sample of a handler that has finished after an await.
     #[cold]
     pub(super) fn end_sample(&self) {
-        self.body().is_sampled = false;
+        self.body().sampled = None;
         let log = &self.head.system.activity;
         if let Some(sample) = log.take_unfinished(self.head.serial) {
             log.finished(self.head, sample);

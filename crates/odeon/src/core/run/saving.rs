@@ -24,7 +24,7 @@ impl RunningCell<'_> {
         saves.may_change();
         if saves.workflow.is_strict() {
             // It has made a delivery or started a task, which others will rely on.
-            saves.existence.confirm();
+            saves.confirm_existence();
         }
         self.start_workflow(saves);
         saves.look_for_idleness(self.task);
@@ -90,7 +90,7 @@ impl RunningCell<'_> {
             self.body().checks |= WAITS_FOR_SAVES;
         }
         self.capture_if_slow(saves, envelope.table().awaits);
-        saves.existence.begin_handler();
+        saves.begin_message();
         if !envelope.table().reads {
             saves.begin_handler();
         }
@@ -190,7 +190,7 @@ impl RunningCell<'_> {
     /// Deletes an actor whose messages were all refused or undone, unless it is about to handle another one (SV-10).
     fn erase_unwanted(&mut self, saves: &ActorSaves) -> Option<NextStep> {
         let has_messages = !self.body().batch.is_empty() || self.head.load().0 > 0;
-        if has_messages || saves.fatal_error().is_some() || !Workflow::open(self.task, saves).erase_if_empty() {
+        if has_messages || saves.fatal_error().is_some() || !Workflow::open(self.task, saves).erase_unwanted() {
             return None;
         }
         // The agent returns the waiting messages of a name whose instances keep stopping without any progress.

@@ -37,6 +37,7 @@ impl RunningCell<'_> {
         let failure = failure.filter(|_| !is_saved);
         let mut workflow = Workflow::open(self.task, saves);
         handler.into_iter().for_each(|handler| workflow.note_added_tasks(handler));
+        workflow.refuse_keyed(is_saved);
         let needs_poll = workflow.end_step(failure);
         self.body().checks |= if needs_poll { SAVE_DUE | WAITS_FOR_SAVES } else { WAITS_FOR_SAVES };
     }
@@ -91,7 +92,6 @@ impl RunningCell<'_> {
         if envelope.table().is_ask && self.is_late(&mut envelope) {
             return NextStep::Go;
         }
-        let is_wake = matches!(envelope.get(), Some(Builtin(WorkflowRequest::Wake)));
         let Some(request) = Request::unpack(envelope) else { return NextStep::Go };
         let Some(saves) = &self.head.saves else {
             let envelope = workflow::take_without_state(self.task, request);
@@ -99,16 +99,12 @@ impl RunningCell<'_> {
         };
         let admitted = Workflow::open(self.task, saves).take(request);
         let Some((envelope, job)) = admitted else {
-            if is_wake {
-                saves.existence.confirm();
-            } else {
-                saves.existence.refuse_message();
-            }
+            saves.existence.refuse_message();
             self.body().checks |= SAVE_DUE | WAITS_FOR_SAVES;
             return NextStep::Go;
         };
         self.capture_if_slow(saves, envelope.table().awaits);
-        saves.existence.begin_handler();
+        saves.begin_message();
         saves.begin_handler();
         Workflow::open(self.task, saves).begin(job);
         self.handle_made(envelope)
@@ -137,7 +133,7 @@ impl RunningCell<'_> {
                 // SAFETY: this is the cell's runner (C-1), and nothing is parked.
                 let ((version, _), before) = (saves.versions(), unsafe { self.task.state() });
                 saves.capture(self.task, || before.clone());
-                saves.existence.confirm();
+                saves.confirm_existence();
                 saves.begin_handler();
                 let envelope = match work {
                     DueWork::TaskOutcome => Workflow::open(self.task, saves).begin_task_outcome(version, before.ok()),

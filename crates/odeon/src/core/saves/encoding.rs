@@ -20,6 +20,8 @@ struct Kept {
     latest: Bytes,
     /// The fields to which the running handler returns if it is undone.
     checkpoint: Option<Result<Bytes>>,
+    /// Whether the running handler has saved, so that an undo keeps its earlier changes.
+    has_advanced: bool,
 }
 
 impl Encodings {
@@ -60,9 +62,15 @@ impl Encodings {
 
     /// Makes an undo of the running handler return to these fields.
     pub(crate) fn advance_checkpoint(&self, fields: &Bytes) {
-        if let Some(checkpoint) = &mut self.kept.lock().checkpoint {
-            *checkpoint = Ok(fields.clone());
+        let mut kept = self.kept.lock();
+        if kept.checkpoint.is_some() {
+            kept.checkpoint = Some(Ok(fields.clone()));
+            kept.has_advanced = true;
         }
+    }
+
+    pub(crate) fn has_advanced_checkpoint(&self) -> bool {
+        self.kept.lock().has_advanced
     }
 
     pub(crate) fn checkpoint(&self) -> Option<Result<Bytes>> {
@@ -70,7 +78,9 @@ impl Encodings {
     }
 
     pub(crate) fn take_checkpoint(&self) -> Option<Result<Bytes>> {
-        self.kept.lock().checkpoint.take()
+        let mut kept = self.kept.lock();
+        kept.has_advanced = false;
+        kept.checkpoint.take()
     }
 
     pub(super) fn clear(&self) {

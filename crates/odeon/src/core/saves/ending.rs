@@ -1,9 +1,13 @@
 //! Ends the saves of an instance, and remembers why an instance has to end.
 
-use super::{ActorSaves, SavesState};
-use crate::{core::cell::Head, error::Error};
+use super::{ActorSaves, SavePoint, SaveWaiter, SavesState};
+use crate::{
+    core::cell::{AnyCell, Head},
+    error::Error,
+};
 use bytes::Bytes;
 use odeon_protocol::ExitCause;
+use std::sync::Arc;
 
 /// How an instance exits.
 pub(crate) struct Exit {
@@ -18,6 +22,8 @@ pub(super) enum Ending {
     Unsavable(Error),
     /// A handler was undone, but not its changes to the fields that are not saved (SV-11).
     Reset,
+    /// Its first handler has panicked, and its state is being deleted (SV-10).
+    Erasing(ExitCause),
     /// It exits after its last messages have left (SN-5).
     Flushing(Exit),
 }
@@ -42,7 +48,7 @@ impl ActorSaves {
     pub(crate) fn fatal_error(&self) -> Option<Error> {
         match self.state.lock().ending.as_deref()? {
             Ending::Unsavable(error) => Some(error.clone()),
-            Ending::Reset | Ending::Flushing(_) => None,
+            Ending::Reset | Ending::Erasing(_) | Ending::Flushing(_) => None,
         }
     }
 
@@ -74,11 +80,30 @@ impl ActorSaves {
         self.state.lock().ending.is_some()
     }
 
-    /// Prepares the exit of the instance. Returns it unless it has to wait, in which case [`Self::take_exit`] returns it later.
-    pub(crate) fn begin_exit(&self, head: &Head, exit: Exit) -> Option<Exit> {
+    /// Drops what the interrupted handler has sent, and keeps the cause for the exit that follows the deletion.
+    pub(crate) fn begin_erasing(&self, head: &Head, cause: ExitCause) {
         self.discard_open_sends(head, || stopped(head));
+        self.lock().ending = Some(Box::new(Ending::Erasing(cause)));
+    }
+
+    /// Makes the last save of an actor that is deleted. After a panic, it commits nothing that the interrupted handler has done.
+    pub(crate) fn erase(&self, cell: &Arc<dyn AnyCell>, placeholder: Option<Vec<u8>>, waiter: SaveWaiter) {
+        let state = Ok(placeholder.unwrap_or_default());
+        if self.existence.is_in_first_handler() {
+            let version = self.lock().finished;
+            return self.save_version(cell, version.0, state, Some(waiter));
+        }
+        self.save(cell, state, SavePoint::AfterHandler, Some(waiter));
+    }
+
+    /// Prepares the exit of the instance. Returns it unless it has to wait, in which case [`Self::take_exit`] returns it later.
+    pub(crate) fn begin_exit(&self, head: &Head, mut exit: Exit) -> Option<Exit> {
+        self.discard_open_sends(head, || stopped(head));
+        self.hurry_sends();
         let mut state = self.lock();
-        state.ending = None;
+        if let Some(Ending::Erasing(cause)) = state.ending.take().map(|ending| *ending) {
+            exit.cause = cause;
+        }
         if exit.cause == ExitCause::Killed || !state.awaits_sends() {
             return Some(exit);
         }
@@ -97,7 +122,7 @@ impl ActorSaves {
         }
         match *state.ending.take()? {
             Ending::Flushing(exit) => Some(exit),
-            Ending::Unsavable(_) | Ending::Reset => None,
+            Ending::Unsavable(_) | Ending::Reset | Ending::Erasing(_) => None,
         }
     }
 
@@ -119,8 +144,11 @@ impl ActorSaves {
         }
         self.workflow.close(&error);
         let mut state = self.lock();
-        if state.machine.is_failing() {
-            head.system.unsaved.lose(head);
+        match state.machine.is_failing() {
+            // Such an actor has acknowledged none of its unsaved changes.
+            true if self.policy.always => head.system.unsaved.forget(head),
+            true => head.system.unsaved.lose(head),
+            false => {}
         }
         state.record(head, |machine| machine.end(error));
         self.release(state, Some(head));

@@ -1,15 +1,24 @@
 //! Decides whether an actor that a message has started by its key comes to exist (SV-10).
 
-use std::sync::atomic::{AtomicU8, Ordering};
+use super::{ActorSaves, SAVE_DUE};
+use crate::core::cell::{self, AnyCell};
+use std::sync::{
+    Arc,
+    atomic::{AtomicU8, Ordering},
+};
 
-/// No handler has run, and no state was stored.
+/// No handler has run, and nothing was stored.
 const NEW: u8 = 0;
-/// A handler of a new actor is running.
-const TRYING: u8 = 1;
+/// The first handler of a new actor is running.
+const FIRST: u8 = 1;
+/// The instance has started from a placeholder, and has had no message.
+const HIDDEN: u8 = 2;
 /// Every message so far was refused or undone.
-const UNWANTED: u8 = 2;
+const UNWANTED: u8 = 3;
+/// A handler is running after such messages.
+const TRYING_AGAIN: u8 = 4;
 /// This is final.
-const EXISTS: u8 = 3;
+const EXISTS: u8 = 5;
 
 /// Any thread may report a refusal. Only the runner reports the other events.
 pub(crate) struct Existence(AtomicU8);
@@ -20,37 +29,68 @@ impl Existence {
         Self(AtomicU8::new(if is_started_by_key { NEW } else { EXISTS }))
     }
 
-    /// Records that the actor has a stored state, or has done something that must stay.
-    pub(crate) fn confirm(&self) {
-        self.0.store(EXISTS, Ordering::Relaxed);
+    /// Records that the actor has a stored state, or has done something that must stay. Returns whether a placeholder has to be replaced.
+    pub(super) fn confirm(&self) -> bool {
+        matches!(self.0.swap(EXISTS, Ordering::Relaxed), HIDDEN | UNWANTED)
     }
 
+    pub(super) fn load_placeholder(&self) {
+        self.change(NEW, HIDDEN);
+    }
+
+    /// Returns whether a placeholder has to be replaced if the handler succeeds.
     #[inline]
-    pub(crate) fn begin_handler(&self) {
-        if self.0.load(Ordering::Relaxed) != EXISTS {
-            self.0.store(TRYING, Ordering::Relaxed);
-        }
+    fn begin_handler(&self) -> bool {
+        let next = |now| match now {
+            NEW => Some(FIRST),
+            HIDDEN | UNWANTED => Some(TRYING_AGAIN),
+            _ => None,
+        };
+        matches!(self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, next), Ok(HIDDEN | UNWANTED))
     }
 
     pub(crate) fn undo_handler(&self) {
-        self.change(TRYING, UNWANTED);
+        if self.is_trying() {
+            self.0.store(UNWANTED, Ordering::Relaxed);
+        }
     }
 
     #[inline]
     pub(super) fn end_handler(&self) {
-        if self.0.load(Ordering::Relaxed) == TRYING {
+        if self.is_trying() {
             self.confirm();
         }
     }
 
     /// Records that a message has not reached its handler. Returns whether the runner has to learn of that.
     pub(crate) fn refuse_message(&self) -> bool {
-        self.change(NEW, UNWANTED)
+        self.change(NEW, UNWANTED) || self.change(HIDDEN, UNWANTED)
     }
 
     #[inline]
     pub(crate) fn is_unwanted(&self) -> bool {
-        self.0.load(Ordering::Relaxed) == UNWANTED
+        self.get() == UNWANTED
+    }
+
+    /// Returns whether a save stores a placeholder instead of the state.
+    pub(super) fn is_hidden(&self) -> bool {
+        matches!(self.get(), HIDDEN | UNWANTED)
+    }
+
+    /// Returns whether the running handler has the first message of this name.
+    pub(crate) fn is_in_first_handler(&self) -> bool {
+        self.get() == FIRST
+    }
+
+    /// Returns whether the running handler decides if the actor exists.
+    #[inline]
+    pub(crate) fn is_trying(&self) -> bool {
+        matches!(self.get(), FIRST | TRYING_AGAIN)
+    }
+
+    #[inline]
+    fn get(&self) -> u8 {
+        self.0.load(Ordering::Relaxed)
     }
 
     fn change(&self, from: u8, to: u8) -> bool {
@@ -58,33 +98,77 @@ impl Existence {
     }
 }
 
+impl ActorSaves {
+    /// Records that the handler of a message begins, which creates the actor unless it is undone (SV-10).
+    #[inline]
+    pub(crate) fn begin_message(&self) {
+        if self.existence.begin_handler() {
+            self.replace_placeholder();
+        }
+    }
+
+    /// Records that the actor exists, whatever becomes of its messages.
+    pub(crate) fn confirm_existence(&self) {
+        if self.existence.confirm() {
+            self.replace_placeholder();
+        }
+    }
+
+    /// Lists would miss the actor until its next save, also if it has not changed or has `within`.
+    #[cold]
+    fn replace_placeholder(&self) {
+        self.may_change_workflow();
+        self.urge();
+    }
+}
+
+/// Records that a message for this cell has been refused before it reached the mailbox (SV-10).
+#[cold]
+pub(crate) fn note_refusal(cell: &Arc<dyn AnyCell>) {
+    if cell.head().saves.as_ref().is_some_and(|saves| saves.existence.refuse_message()) {
+        cell::signal(cell, SAVE_DUE);
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// Each letter is a message that is refused, undone or handled.
-    fn is_unwanted_after(is_started_by_key: bool, messages: &str) -> bool {
+    /// The letter `p` loads a placeholder. Each other one is a message that is refused, undone or handled.
+    fn after(is_started_by_key: bool, events: &str) -> Existence {
         let existence = Existence::new(is_started_by_key);
-        for message in messages.chars() {
-            if message == 'r' {
-                existence.refuse_message();
-                continue;
+        for event in events.chars() {
+            match event {
+                'p' => existence.load_placeholder(),
+                'r' => _ = existence.refuse_message(),
+                _ => {
+                    existence.begin_handler();
+                    if event == 'u' {
+                        existence.undo_handler();
+                    }
+                    existence.end_handler();
+                }
             }
-            existence.begin_handler();
-            if message == 'u' {
-                existence.undo_handler();
-            }
-            existence.end_handler();
         }
-        existence.is_unwanted()
+        existence
     }
 
     #[test]
     fn an_actor_is_unwanted_until_it_has_handled_a_message() {
-        for (messages, expected) in [("", false), ("r", true), ("u", true), ("ru", true), ("uh", false), ("hru", false)]
-        {
-            assert_eq!(is_unwanted_after(true, messages), expected, "{messages}");
-            assert!(!is_unwanted_after(false, messages));
+        for events in ["r", "u", "ru", "pr", "pu"] {
+            assert!(after(true, events).is_unwanted(), "{events}");
+            assert!(!after(false, events).is_hidden(), "{events}");
         }
+        for events in ["", "uh", "hru", "ph"] {
+            assert!(!after(true, events).is_hidden(), "{events}");
+        }
+    }
+
+    #[test]
+    fn an_instance_that_has_loaded_a_placeholder_waits_for_its_message() {
+        let existence = after(true, "p");
+        assert!(existence.is_hidden() && !existence.is_unwanted());
+        assert!(existence.begin_handler());
+        assert!(!existence.is_in_first_handler());
     }
 }

@@ -19,11 +19,13 @@
 //!   loses no acknowledged change.
 //! - **SV-9.** Without `within`, a state that cannot be saved ends its instance, and the next one starts from the last save. The messages
 //!   since that save fail. With `within`, they have been acknowledged, so the actor keeps its state and refuses every change that does not repair it.
-//! - **SV-10.** An actor that a message has started by its key is deleted again if all its messages are refused or undone. See `existence`.
+//! - **SV-10.** An actor that a message has started by its key is deleted again if all its messages are refused or undone, or if the
+//!   first one causes a panic. Their keys and receipts stay as a placeholder (WF-14). See `existence`.
 //! - **SV-11.** An undo that discards a change resets an actor that has unsaved fields, unless its type says `transactional`. See `run::reset`.
 
 mod alarm;
 mod capture;
+mod congestion;
 mod encoding;
 mod ending;
 mod existence;
@@ -40,7 +42,9 @@ mod store;
 mod tests;
 
 pub(crate) use alarm::{alarm, wake_after};
+pub(crate) use congestion::SavingBytes;
 pub(crate) use ending::Exit;
+pub(crate) use existence::note_refusal;
 pub(crate) use fate::{Fate, Fates};
 pub(crate) use held::{HeldSlot, LazyDeferral};
 pub(crate) use machine::RETRY;
@@ -66,7 +70,7 @@ use ending::Ending;
 use existence::Existence;
 use machine::{Save, SaveMachine, Step, Version};
 use odeon_cluster::table::Flusher;
-use odeon_protocol::{Reason, limits::STATES_SAVING_BYTES};
+use odeon_protocol::{Reason, workflow::is_placeholder};
 use owed::OwedQueue;
 use parking_lot::{Mutex, MutexGuard};
 use sends::Sends;
@@ -135,6 +139,8 @@ struct SavesState {
     /// The version when the actor last spawned a task, which may know the changes so far.
     last_spawn: Version,
     sends: Option<Box<Sends>>,
+    /// Whether the instance has begun to end (SN-6).
+    is_leaving: bool,
     ending: Option<Box<Ending>>,
     /// Set while the actor is being reset (SV-11).
     reset_fields: Option<Box<Bytes>>,
@@ -168,15 +174,12 @@ impl SavesState {
             || self.sends.as_ref().is_some_and(|sends| sends.holds_messages())
     }
 
-    fn next_step(&mut self, head: &Head) -> Step {
+    fn next_step(&mut self, head: &Head, has_room: bool) -> Step {
         if head.saves.as_ref().is_some_and(|saves| saves.expects_stop(&head.system)) {
             self.machine.urge();
         }
         match self.machine.next_step() {
-            // Too many saves at once would fill the agent's memory.
-            Step::Save if head.system.saving_bytes.load(Ordering::Relaxed) > STATES_SAVING_BYTES => {
-                self.machine.postpone()
-            }
+            Step::Save if !has_room => self.machine.postpone(),
             step => step,
         }
     }
@@ -201,6 +204,7 @@ impl ActorSaves {
             finished: Version::default(),
             last_spawn: Version::default(),
             sends: None,
+            is_leaving: false,
             ending: None,
             reset_fields: None,
             is_held: false,
@@ -261,7 +265,10 @@ impl ActorSaves {
 
     /// Records the state that the actor starts from, and its fields that the actor's type does not know.
     pub(crate) fn loaded(&self, state: &[u8], carried: Vec<SavedField>) {
-        self.existence.confirm();
+        match is_placeholder(state) {
+            true => self.existence.load_placeholder(),
+            false => _ = self.existence.confirm(),
+        }
         let mut saves = self.lock();
         saves.machine.loaded(store::hash_of(state));
         saves.carried = carried;
@@ -342,12 +349,14 @@ impl ActorSaves {
 
     /// Saves the actor or sets its timer, as needed. The runner calls this between two messages.
     pub(crate) fn save_if_due(&self, cell: &Arc<dyn AnyCell>, write: impl FnOnce() -> Result<Vec<u8>>) {
+        let buffered = self.tables.as_ref().map_or(0, |tables| tables.lock().buffered_bytes);
+        let room = cell.head().system.saving_bytes.reserve(buffered);
         let mut state = self.lock();
         self.changes_checked.store(state.changes, Ordering::Relaxed);
         let version = state.machine.version();
         state.finished = version;
         state.capture.take_if(|capture| capture.version < version);
-        let step = state.next_step(cell.head());
+        let step = state.next_step(cell.head(), room.is_some());
         drop(state);
         match step {
             Step::Nothing => {}
@@ -457,7 +466,7 @@ impl ActorSaves {
     /// Takes the next step after a timer or a response of the store. Any thread may call this.
     pub(super) fn resume(&self, cell: &Arc<dyn AnyCell>) {
         let mut state = self.lock();
-        let step = state.next_step(cell.head());
+        let step = state.next_step(cell.head(), cell.head().system.saving_bytes.has_room());
         if step == Step::Save
             && let Some(capture) = state.capture.as_deref().filter(|capture| state.machine.needs_save(capture.version))
         {
@@ -564,14 +573,6 @@ impl ActorSaves {
         if let Some(idle) = self.policy.idle {
             wake_after(cell, idle / 2, IDLE_DUE);
         }
-    }
-}
-
-/// Records that a message for this cell has been refused before it reached the mailbox (SV-10).
-#[cold]
-pub(crate) fn note_refusal(cell: &Arc<dyn AnyCell>) {
-    if cell.head().saves.as_ref().is_some_and(|saves| saves.existence.refuse_message()) {
-        cell::signal(cell, SAVE_DUE);
     }
 }
 

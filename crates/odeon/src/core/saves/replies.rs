@@ -15,7 +15,7 @@ impl ActorSaves {
     /// Returns whether the actor is about to be stopped (SV-8).
     #[inline]
     pub(crate) fn expects_stop(&self, system: &SystemInner) -> bool {
-        self.stop_notice.is_given() || system.unsaved.stop_notice.is_given()
+        (self.stop_notice.is_given() || system.unsaved.stop_notice.is_given()) && !planted::is(Fault::NoLastSave)
     }
 
     /// Returns whether the actor must take no messages for now. If so, it is woken when it may continue.

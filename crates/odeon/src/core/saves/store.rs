@@ -9,13 +9,14 @@ use crate::{
     error::{Error, Result},
     state::read_fields,
 };
+use odeon_cluster::workflow::placeholder::Placeholder;
 use odeon_protocol::{
     Reason,
     control::Refusal,
     limits::{OVERFLOW_ROOT_BYTES_MAX, STATE_BYTES_LARGE, STATE_BYTES_MAX},
     simulated,
     state::{SaveId, StateBytes, StateSave},
-    workflow::{StateTooBig, check_state_size, size_of_fields},
+    workflow::{StateTooBig, WorkflowRecord, check_state_size, size_of_fields},
 };
 use std::{
     hash::{DefaultHasher, Hash, Hasher},
@@ -45,6 +46,7 @@ pub(super) struct Snapshot {
 
 impl Snapshot {
     pub(super) fn new(head: &Head, written: Result<Vec<u8>>) -> Self {
+        let written = written.map(|state| placeholder_for(head, &state).unwrap_or(state));
         let size = written.as_ref().map_or(0, Vec::len);
         if size >= STATE_BYTES_LARGE && written.as_ref().is_ok_and(|state| size_of_fields(state) >= STATE_BYTES_LARGE) {
             head.system.activity.large(head);
@@ -52,6 +54,13 @@ impl Snapshot {
         let bytes = written.and_then(|bytes| check_size(head, &bytes).map(|()| StateBytes::from(bytes)));
         Self { size, hash: bytes.as_ref().map_or(0, |bytes| hash_of(&bytes.0)), bytes }
     }
+}
+
+/// Returns what is stored in the place of a state while its actor does not exist (SV-10). An empty state is a deletion.
+fn placeholder_for(head: &Head, state: &[u8]) -> Option<Vec<u8>> {
+    head.saves.as_ref().filter(|saves| saves.existence.is_hidden() && !state.is_empty())?;
+    let record = WorkflowRecord::of_state(state).ok()?.unwrap_or_default();
+    Placeholder::of(&record, head.system.clock.now()).map(Placeholder::into_state)
 }
 
 pub(super) fn hash_of(bytes: &[u8]) -> u64 {
@@ -86,7 +95,7 @@ pub(super) fn send(cell: &Arc<dyn AnyCell>, save: Save, bytes: StateBytes, waite
     let head = cell.head();
     let (Some(identity), Some(saves)) = (&head.identity, &head.saves) else { return };
     let size = bytes.0.len();
-    head.system.saving_bytes.fetch_add(size, Ordering::Relaxed);
+    head.system.saving_bytes.add(size);
     let receipt = SaveReceipt {
         cell: Arc::downgrade(cell),
         saves: saves.clone(),
@@ -134,7 +143,7 @@ impl SaveReceipt {
             return;
         }
         if let Some(system) = self.saves.system.upgrade() {
-            system.saving_bytes.fetch_sub(self.size, Ordering::Relaxed);
+            system.saving_bytes.remove(self.size);
             let (mean, latency) =
                 (system.commit_nanos.load(Ordering::Relaxed), clock::coarse().saturating_sub(self.sent_at));
             system.commit_nanos.store((3 * mean + latency) / 4, Ordering::Relaxed);

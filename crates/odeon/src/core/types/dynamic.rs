@@ -9,7 +9,10 @@ use crate::{
         envelope::MessageTable,
         reply::{RemoteSlot, ReplyRoute},
     },
-    dynamic::{ActorDefinition, DynamicActor, DynamicClass, DynamicHandler, DynamicMessage, StateDefinition, Value},
+    dynamic::{
+        ActorDefinition, ClientJson, DynamicActor, DynamicClass, DynamicHandler, DynamicMessage, JsonForm,
+        StateDefinition, Value,
+    },
     error::Result,
     schema::Schema,
     shape::{Shape, WrittenAs},
@@ -24,6 +27,8 @@ impl ActorType {
             former_names,
             mut options,
             args,
+            parameters,
+            finish_args,
             handlers,
             tasks,
             async_hooks,
@@ -46,7 +51,7 @@ impl ActorType {
             options,
             async_hooks,
             has_returned_hook,
-            dynamic: Some(Box::new(DynamicClass { args, factory })),
+            dynamic: Some(Box::new(DynamicClass { args, parameters, finish_args, factory })),
             durable,
             tasks: tasks.into_iter().map(Into::into).collect(),
             args_need_self_description: || false,
@@ -88,9 +93,17 @@ fn read(
 ) -> Result<Envelope, Box<Unread>> {
     let kind = entry.tell.dynamic.expect("only dynamic messages are read here");
     let (tell, ask) = kind.paths();
-    let is_unchecked = kind.validates_json && written.codec == Codec::Json && !is_forwarded(&origin, handle.as_ref());
-    let json = is_unchecked.then(|| bytes.into());
-    let mut envelope = match (kind.body.read(written, bytes), handle) {
+    let is_json = written.codec == Codec::Json;
+    let unknown_fields = written.unknown_fields;
+    let is_of_client = is_json && !is_forwarded(&origin, handle.as_ref());
+    let is_unchecked = is_of_client && (kind.validates_json || kind.body.has_foreign_json);
+    let json = is_unchecked.then(|| Box::new(ClientJson { text: bytes.to_vec(), unknown_fields }));
+    let fields = match is_json {
+        true if is_of_client && kind.body.has_foreign_json => Ok(Vec::new()),
+        true => kind.body.read_json_as(JsonForm::Own, bytes, unknown_fields),
+        false => kind.body.read(written, bytes),
+    };
+    let mut envelope = match (fields, handle) {
         (Ok(bytes), None) => tell.envelope(DynamicMessage { kind, bytes, json }, origin),
         (Ok(bytes), Some(handle)) => ask.envelope(DynamicMessage { kind, bytes, json }, handle, origin),
         (Err(error), handle) => return Err(Box::new(Unread { error, origin, handle })),
@@ -117,5 +130,5 @@ pub(crate) fn convert(head: &Head, envelope: &mut Envelope) -> Result<()> {
         return Err(unsupported(head, table.name));
     }
     let shape = table.shapes().first().and_then(|named| Shape::read(&named.shape));
-    through_wire(head, envelope, &WrittenAs::shaped(table.fingerprint, shape))
+    through_wire(head, envelope, &WrittenAs::sent(table.fingerprint, shape))
 }

@@ -34,6 +34,7 @@ use odeon_protocol::{
     fast_hash::FastHash,
     frame::Codec,
     hash::fnv1a,
+    shape::shaped_args,
 };
 use parking_lot::RwLock;
 use std::{
@@ -56,6 +57,7 @@ pub(crate) struct ActorType {
     pub(super) tasks: Vec<TaskKind>,
     make: Make,
     args_shape: fn() -> ShapeWriter,
+    args_from_json: fn(&[u8]) -> Result<Vec<u8>>,
     /// Set if the type was defined at run time.
     pub(crate) dynamic: Option<Box<DynamicClass>>,
     pub(super) durable: Option<ErasedDurable>,
@@ -114,12 +116,20 @@ impl ActorType {
             dynamic: None,
             make: make::<A>,
             args_shape: ShapeWriter::written::<A::Args>,
+            args_from_json: shape::args::from_json::<A::Args>,
             args_need_self_description: needs_self_description::<A::Args>,
         }
     }
 
     pub(crate) fn args_shape(&self) -> ShapeWriter {
         self.dynamic.as_ref().map_or_else(self.args_shape, |class| class.args.shape())
+    }
+
+    /// Converts a client's JSON to the arguments that a program would send. The current system must be set.
+    pub(crate) fn convert_args(&self, json: &[u8]) -> Result<Vec<u8>> {
+        let value =
+            self.dynamic.as_ref().map_or_else(|| (self.args_from_json)(json), |class| class.convert_args(json))?;
+        Ok(shaped_args(&self.args_shape().into_bytes(), value))
     }
 
     /// Returns the handler of a message.

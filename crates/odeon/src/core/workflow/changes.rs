@@ -40,7 +40,7 @@ impl Change {
         now: UnixMillis,
     ) -> Result<Self> {
         let schedule = CronSchedule { expression: expression.to_owned(), zone: zone.to_owned() };
-        let due = cron::next(&schedule, now).map_err(Error::other)?;
+        let due = cron::first(&schedule, now).map_err(Error::other)?;
         Ok(Self::Remind { key: key.into(), due, period: 0, cron: Some(Arc::new(schedule)), message })
     }
 

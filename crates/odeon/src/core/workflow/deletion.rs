@@ -1,26 +1,29 @@
 //! Deletes an actor: first its state, and then its global name (WF-6).
 
-use super::{ERASING, Workflow, message::answer, requests::ASKERS_MAX};
+use super::{Workflow, message::answer, requests::ASKERS_MAX};
 use crate::{
     core::{
         ReplyHandle,
         cell::{self, AnyCell},
-        saves::SavePoint,
     },
     error::{Error, Result},
 };
-use odeon_cluster::workflow::{CancellationCause, WorkflowReply, deletion};
+use odeon_cluster::workflow::{CancellationCause, WorkflowReply, deletion, placeholder::Placeholder};
 use std::{mem, sync::Arc};
 use tokio::sync::oneshot;
 
 impl Workflow<'_> {
     pub(super) fn take_deletion(&mut self, asker: ReplyHandle) {
-        if !self.state.record.rejected.is_empty() {
-            let actor = self.head.label();
-            return asker.fail(Error::Handler(format!(
-                "{actor} was not deleted, because it has deliveries that were rejected. Retry or discard them with `odeon deliveries`, \
-                 or take them in a `returned` hook"
-            )));
+        if let Some(cause) = self.obstacle_to_deletion() {
+            let why = match cause {
+                CancellationCause::FailedTask => {
+                    "tasks that have failed. Retry or cancel them with `odeon tasks`, or discard them with `odeon delete --force`"
+                }
+                _ => {
+                    "deliveries that were rejected. Retry or discard them with `odeon deliveries`, or take them in a `returned` hook"
+                }
+            };
+            return asker.fail(Error::Handler(format!("{} was not deleted, because it has {why}", self.head.label())));
         }
         self.state.deleters.retain(|asker| asker.slot().is_some_and(|slot| slot.is_open()));
         if self.state.deleters.len() >= ASKERS_MAX {
@@ -60,13 +63,23 @@ impl Workflow<'_> {
         }
     }
 
-    /// Makes the stop that follows delete the state, unless the actor has a receipt or an idempotency key. Returns whether it has.
-    pub(crate) fn erase_if_empty(&self) -> bool {
-        let is_empty = !self.state.record.has_unfinished_work() && self.state.record.replies.is_empty();
-        if is_empty {
-            self.saves.workflow.set(ERASING, true);
+    /// Makes the stop that follows delete an actor that does not exist, unless it awaits a release. Returns whether it has.
+    pub(crate) fn erase_unwanted(&self) -> bool {
+        let may_stop = self.placeholder().is_some_and(|placeholder| !placeholder.awaits_release());
+        if may_stop {
+            self.saves.workflow.note_erasing();
         }
-        is_empty
+        may_stop
+    }
+
+    fn placeholder(&self) -> Option<Placeholder> {
+        Placeholder::of(&self.state.record, self.head.system.clock.now())
+    }
+
+    /// Returns what stays in the store after the last save (WF-14).
+    fn remains(&self) -> Option<Vec<u8>> {
+        let may_keep = self.saves.existence.is_unwanted() && !self.state.record.is_deleting;
+        self.placeholder().filter(|placeholder| may_keep && !placeholder.is_empty()).map(Placeholder::into_state)
     }
 
     /// Begins the deletion. It is saved, so that it continues after a restart.
@@ -85,7 +98,8 @@ pub(crate) async fn erase(cell: Arc<dyn AnyCell>) -> Result {
     let Some(saves) = &head.saves else { return Ok(()) };
     let ((waiter, saved), (version, committed)) = (oneshot::channel(), saves.versions());
     let keeps_acknowledged = saves.policy.always || committed >= version;
-    saves.save(&cell, Ok(Vec::new()), SavePoint::AfterHandler, Some(waiter));
+    let remains = Workflow::open(&cell, saves).remains();
+    saves.erase(&cell, remains, waiter);
     let outcome = saved.await.unwrap_or_else(|_| Err(Error::other("the result of the save was lost")));
     let askers = {
         let mut state = saves.workflow.lock();

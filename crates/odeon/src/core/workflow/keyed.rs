@@ -99,11 +99,17 @@ impl Workflow<'_> {
         let (entry, written, bytes) = match message {
             KeyedMessage::Typed(sent) => {
                 let (entry, value) = (message::handler_of(head, &sent.message)?, &sent.message.value);
-                (entry, message::written_as(value, &sent.shape, entry.ask.fingerprint), &value.bytes.0[..])
+                let shape =
+                    (value.fingerprint != entry.ask.fingerprint).then(|| crate::shape::Shape::read(&sent.shape.0));
+                (entry, WrittenAs::sent(value.fingerprint, shape.flatten()), &value.bytes.0[..])
             }
-            KeyedMessage::Json { name, text, is_strict } => {
+            KeyedMessage::Json { name, text, unknown_fields } => {
                 let entry = find_external(head, name)?;
-                (entry, WrittenAs { is_strict: *is_strict, ..WrittenAs::own(Codec::Json) }, text.trim().as_bytes())
+                (
+                    entry,
+                    WrittenAs { unknown_fields: *unknown_fields, ..WrittenAs::own(Codec::Json) },
+                    text.trim().as_bytes(),
+                )
             }
         };
         let of_bytes = fnv1a_from(entry.ask.type_id ^ u64::from(written.codec == Codec::Json), bytes);
@@ -189,6 +195,18 @@ impl Workflow<'_> {
             replies::finish(&mut self.state.record, &key, &recorded.clone().map(|(value, _)| value));
             self.saves.may_change_workflow();
             self.answer_keyed(slot.entry, askers, &recorded);
+        }
+    }
+
+    /// Fails a keyed ask whose changes could not be saved with that error, and frees its key, because it has had no effect.
+    pub(crate) fn refuse_keyed(&mut self, has_handler_saved: bool) {
+        let Some(error) = self.state.refusal.take() else { return };
+        if has_handler_saved || !matches!(self.state.job, Some(Job::Keyed { .. })) {
+            return;
+        }
+        replies::withdraw(&mut self.state.record);
+        for asker in self.abort_keyed() {
+            self.answer_after_commit(asker, Err(error.clone()));
         }
     }
 

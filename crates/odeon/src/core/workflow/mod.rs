@@ -133,6 +133,8 @@ struct WorkflowState {
     job: Option<Job>,
     /// Whether a transaction has undone the running handler.
     is_rolled_back: bool,
+    /// Set if that was because its changes could not be saved.
+    refusal: Option<Error>,
     attempts: Vec<(Vec<DeliveryId>, Ask<(), Builtin>)>,
     pending_keys: Vec<PendingKey>,
     /// The releases that are answered once a version is committed.
@@ -220,6 +222,11 @@ impl WorkflowSlot {
     /// Returns whether the outbox is full or a reminder waits.
     pub(crate) fn may_hold_messages(&self) -> bool {
         self.has(FULL | REMINDER_WAITS)
+    }
+
+    /// Makes the stop that follows delete the state.
+    pub(crate) fn note_erasing(&self) {
+        self.set(ERASING, true);
     }
 
     pub(crate) fn is_erasing(&self) -> bool {

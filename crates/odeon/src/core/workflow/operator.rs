@@ -66,10 +66,11 @@ impl Workflow<'_> {
             }
             Intervention::RetryReminder(key) => {
                 let reminder = state.record.reminders.get_mut(key).ok_or_else(|| unknown(key))?;
-                if reminder.due > self.head.system.clock.now() {
+                let now = self.head.system.clock.now();
+                if reminder.due > now && reminder.failures == 0 {
                     return Err(Error::Unsupported(format!("{name}: the reminder {key:?} is not due yet")));
                 }
-                reminder.retry_at = reminder.due;
+                reminder.retry_at = reminder.due.min(now);
                 Ok(())
             }
             Intervention::RetryTask(key) => self.retry_task(key),

@@ -1,7 +1,7 @@
 //! What the workflow does between two messages: it sends deliveries, takes their answers, saves its housekeeping (WD-2) and sets its alarm.
 
 use super::{
-    AWAITS_COMMIT, Builtin, ERASING, FULL, TICK_QUEUED, WORKFLOW_TICK, Workflow, changes::RESUME_DELAY, message::answer,
+    AWAITS_COMMIT, Builtin, FULL, TICK_QUEUED, WORKFLOW_TICK, Workflow, changes::RESUME_DELAY, message::answer,
 };
 use crate::{
     core::{
@@ -17,7 +17,7 @@ use crate::{
 use odeon_cluster::workflow::{
     self, Delivery, DeliveryId, UnixMillis, WorkflowReply, explain_refusal,
     outbox::{Attempt, Pressure},
-    reminders, tasks,
+    reminders, setback, tasks,
 };
 use odeon_protocol::{
     Failure,
@@ -68,11 +68,15 @@ impl Workflow<'_> {
         let is_committed = |(version, _): &mut (u64, _)| *version <= committed;
         self.state.releases.extract_if(.., is_committed).for_each(|(_, asker)| answer(asker, WorkflowReply::Done));
         self.state.housekeeping.take_if(|(version, _)| *version <= committed);
+        if setback::advance_retries(&mut self.state.record, self.head.system.clock.now()) {
+            self.note_housekeeping(true);
+        }
         self.send(committed);
         self.keep_rejected();
-        self.report_unresolved();
         self.finish_returns();
         self.poll_tasks(committed);
+        self.cancel_blocked_deletion();
+        self.report_unresolved();
         self.flush_overflow();
         if self.may_drain() {
             self.drain();
@@ -84,7 +88,7 @@ impl Workflow<'_> {
         }
         let record = &self.state.record;
         if record.is_deleting && !record.has_unfinished_work() {
-            self.saves.workflow.set(ERASING, true);
+            self.saves.workflow.note_erasing();
             return true;
         }
         let awaits_commit = !record.outbox.is_empty()

@@ -47,6 +47,10 @@ impl Workflow<'_> {
     pub(crate) fn take(&mut self, Request { body, asker, origin }: Request) -> Option<(Envelope, Job)> {
         match body {
             WorkflowRequest::Wake => answer(asker, WorkflowReply::Done),
+            WorkflowRequest::Start => {
+                self.saves.confirm_existence();
+                answer(asker, WorkflowReply::Done);
+            }
             WorkflowRequest::Delete => self.take_deletion(asker),
             WorkflowRequest::ForceDelete => {
                 self.discard_unfinished_work();
@@ -192,7 +196,7 @@ fn out_of_order(receiver: &str) -> Error {
 /// handler, and occupy one of the leader's limited wakes meanwhile.
 #[cold]
 pub(crate) fn answer_needless_wake(cell: &Arc<dyn AnyCell>, envelope: &mut Envelope) -> bool {
-    let is_needless = matches!(envelope.get(), Some(Builtin(WorkflowRequest::Wake)))
+    let is_needless = matches!(envelope.get(), Some(Builtin(WorkflowRequest::Wake | WorkflowRequest::Start)))
         && cell.head().saves.as_ref().is_some_and(|saves| saves.workflow.has(MANAGED | TICK_QUEUED));
     if is_needless {
         answer(envelope.handle().map(mem::take).unwrap_or_default(), WorkflowReply::Done);
@@ -207,7 +211,9 @@ pub(crate) fn take_without_state(
 ) -> Option<Envelope> {
     let head = cell.head();
     match body {
-        WorkflowRequest::Wake | WorkflowRequest::Release { .. } => answer(asker, WorkflowReply::Done),
+        WorkflowRequest::Wake | WorkflowRequest::Start | WorkflowRequest::Release { .. } => {
+            answer(asker, WorkflowReply::Done)
+        }
         WorkflowRequest::Delete | WorkflowRequest::ForceDelete => {
             deletion::free_name_at_end(cell);
             answer(asker, WorkflowReply::Done);

@@ -217,7 +217,7 @@ impl Workflow<'_> {
     /// Sets a cron reminder that is firing for its next time.
     fn repeat_cron(&mut self, key: &Arc<str>, reminder: &Reminder) -> Result {
         if let Some(schedule) = reminder.cron.clone() {
-            let due = cron::next(&schedule, self.head.system.clock.now()).map_err(Error::other)?;
+            let due = cron::next(&schedule, self.head.system.clock.now().max(reminder.due)).map_err(Error::other)?;
             reminders::set_cron(&mut self.state.record, key.clone(), reminder.message.clone(), due, schedule);
         }
         Ok(())

@@ -298,20 +298,30 @@ impl Workflow<'_> {
 
     /// Ends a task's backoff for an operator. A task that has failed gets another attempt.
     pub(super) fn retry_task(&mut self, key: &str) -> Result {
-        let (unknown, name) = (self.unknown_task(key), self.head.label());
-        let task = self.state.record.tasks.get_mut(key).ok_or(unknown)?;
-        let active = || Error::Unsupported(format!("{name}: the task {key:?} is already active"));
-        *task.retry_at.as_mut().ok_or_else(active)? = self.head.system.clock.now();
-        task.outcome.take_if(|outcome| matches!(outcome, TaskOutcome::Failed(_)));
+        if !self.state.record.tasks.contains_key(key) {
+            return Err(self.unknown_task(key));
+        }
+        if self.state.task_attempts.contains_key(key) {
+            return Err(Error::Unsupported(format!("{}: the task {key:?} is already active", self.head.label())));
+        }
+        let state = &mut *self.state;
+        state.tasks.retry(&mut state.record, key, self.head.system.clock.now());
         Ok(())
     }
 
-    /// Makes a task fail for an operator. It is removed instead if the actor cannot handle its failure.
+    /// Makes a task fail for an operator. It is removed instead if the actor cannot handle its failure, and so are the earlier
+    /// failures under its key.
     pub(super) fn cancel_task(&mut self, key: &Arc<str>) -> Result {
+        let earlier =
+            if self.takes_failed_tasks() { Vec::new() } else { Tasks::earlier_failures(&self.state.record, key) };
+        earlier.iter().for_each(|failed| drop(self.state.remove_task(failed)));
+        if !earlier.is_empty() && !self.state.record.tasks.contains_key(key) {
+            return Ok(());
+        }
         let is_withdrawn = self.state.task_attempts.get(key).is_some_and(Attempt::withdraw);
         let mut task = self.state.remove_task(key).ok_or_else(|| self.unknown_task(key))?;
         let has_failed = task.has_failed();
-        let is_unhandled = has_failed && task.retry_at.is_some() || self.head.kind.find(TaskFailed::TYPE_ID).is_none();
+        let is_unhandled = has_failed && task.retry_at.is_some() || !self.takes_failed_tasks();
         if !has_failed {
             task.may_have_run |= task.retry_at.is_none() && !is_withdrawn;
             task.outcome = Some(TaskOutcome::Failed("an operator has cancelled the task".to_owned()));
@@ -323,6 +333,10 @@ impl Workflow<'_> {
                 .insert(key.clone(), StoredTask { retry_at: Some(self.head.system.clock.now()), ..task });
         }
         Ok(())
+    }
+
+    pub(super) fn takes_failed_tasks(&self) -> bool {
+        self.head.kind.find(TaskFailed::TYPE_ID).is_some()
     }
 
     fn unknown_task(&self, key: &str) -> Error {

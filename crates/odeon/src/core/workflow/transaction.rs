@@ -95,10 +95,12 @@ fn restore(head: &Head, actor: &mut dyn Any, before: Result<Bytes>) -> Result<bo
 pub(crate) fn open(head: &Head, actor: &dyn Any, reads: bool, can_fail: bool) -> bool {
     let Some(saves) = &head.saves else { return false };
     // A managed message would be repeated after a restart, so its failure has to be recorded instead.
+    // A restart would also take a new actor for one that exists (SV-10).
+    let must_not_restart = || saves.workflow.is_managed() || !reads && saves.existence.is_trying();
     let is_needed = match saves.policy.on_error() {
         OnError::Undo => true,
-        OnError::UndoAndReset => can_fail || saves.workflow.is_managed(),
-        OnError::Keep if saves.policy.always => saves.workflow.is_managed(),
+        OnError::UndoAndReset => can_fail || must_not_restart(),
+        OnError::Keep if saves.policy.always => must_not_restart(),
         OnError::Keep => !reads && !saves.workflow.is_managed() && saves.is_too_large(),
     };
     if is_needed {
@@ -108,6 +110,12 @@ pub(crate) fn open(head: &Head, actor: &dyn Any, reads: bool, can_fail: bool) ->
         saves.encodings.begin_checkpoint(|| head.encode_fields(actor).map(Bytes::from));
     }
     is_needed
+}
+
+/// Returns whether an error of the running handler undoes all of its changes.
+pub(crate) fn undoes_everything(head: &Head) -> bool {
+    let saves = head.saves.as_ref().filter(|saves| saves.policy.on_error() != OnError::Keep);
+    saves.is_some_and(|saves| saves.workflow.is_in_transaction() && !saves.encodings.has_advanced_checkpoint())
 }
 
 /// Ends a handler without a transaction. Its tells must not be overtaken by its reply, which follows at once.
@@ -148,7 +156,7 @@ pub(crate) fn close(
     let had_fields = checkpoint.map_or(Ok(false), |before| restore(actor, before));
     let had_fields =
         had_fields.unwrap_or_else(|why| panic!("cannot undo the handler after its error ({cause}): {why}"));
-    let had_staged = discard_staged(saves);
+    let had_staged = discard_staged(saves, refusal.clone());
     let text = format!("{}: the reply depends on changes that were undone: {cause}", head.label());
     match fate {
         Some(fate) if had_fields || had_staged => fate.undo(text.clone()),
@@ -212,10 +220,11 @@ fn log_first_undo(head: &Head, message: &'static str, is_reset: bool) {
 }
 
 /// Discards the handler's changes to the workflow, and returns whether there were any.
-fn discard_staged(saves: &ActorSaves) -> bool {
+fn discard_staged(saves: &ActorSaves, refusal: Option<Error>) -> bool {
     saves.workflow.is_present() && {
         let mut state = saves.workflow.lock();
         state.is_rolled_back = true;
+        state.refusal = refusal;
         !mem::take(&mut state.staged).is_empty()
     }
 }

@@ -3,7 +3,7 @@
 use super::{Workflow, changes::Change};
 use crate::error::Result;
 use odeon_cluster::workflow::{
-    CancellationCause, DeliveryId, RejectedDelivery, SentMessage, after,
+    CancellationCause, DeliveryId, RejectedDelivery, SentMessage, StoredTask, after,
     outbox::{InterventionError, remove_rejected},
 };
 use odeon_protocol::limits::REPORT_INTERVAL;
@@ -31,8 +31,24 @@ impl Workflow<'_> {
                 self.publish_returned(&returned);
             }
         }
-        if self.state.record.is_deleting && !self.state.record.rejected.is_empty() {
-            self.cancel_deletion(&CancellationCause::Rejected);
+    }
+
+    /// Returns what a deletion would wait for until an operator acts.
+    pub(super) fn obstacle_to_deletion(&self) -> Option<CancellationCause> {
+        let record = &self.state.record;
+        if !record.rejected.is_empty() {
+            return Some(CancellationCause::Rejected);
+        }
+        let has_failure = record.tasks.values().any(StoredTask::has_failed);
+        (has_failure && !self.takes_failed_tasks()).then_some(CancellationCause::FailedTask)
+    }
+
+    /// Cancels a deletion that cannot finish by itself, because the actor takes no message meanwhile.
+    pub(super) fn cancel_blocked_deletion(&mut self) {
+        if self.state.record.is_deleting
+            && let Some(cause) = self.obstacle_to_deletion()
+        {
+            self.cancel_deletion(&cause);
             self.save_now();
         }
     }

@@ -1,6 +1,6 @@
 //! Lists the defaults of a state's fields, for the review of a deployment.
 
-use super::{Type, ValueType, serialize};
+use super::{Type, ValueType, write::serialize_own};
 use odeon_protocol::hash::fnv1a;
 use std::collections::BTreeMap;
 
@@ -35,7 +35,7 @@ impl Type {
     }
 
     fn show(&self, bytes: &[u8]) -> String {
-        let json = serialize(self, bytes, serde_json::value::Serializer);
+        let json = serialize_own(self, bytes, serde_json::value::Serializer);
         let text = json.map_or_else(|_| format!("the bytes {bytes:?}"), |json| json.to_string());
         if text.len() <= SHOWN_BYTES {
             return text;

@@ -25,8 +25,8 @@ pub enum Type {
     Parsed(TextFormat),
     /// An `ActorRef`.
     Reference,
-    /// A `ReplyStream`. Its value is the address of its source.
-    Stream,
+    /// A `ReplyStream` of these items. Its value is the address of its source.
+    Stream(Box<Self>),
     /// A library's type with this name, which is stored as a string.
     Library(&'static str),
     /// A `Duration`.
@@ -70,14 +70,22 @@ pub struct Field {
     pub default: Option<Vec<u8>>,
     /// Whether that default may differ from run to run, as a random id does.
     pub is_default_computed: bool,
+    /// Computes that default again for each value of an earlier version that lacks the field.
+    pub default_factory: Option<Box<dyn DefaultFactory>>,
     /// Whether an older value without it is unreadable. Otherwise it gets the default of its type, such as 0.
     pub is_required: bool,
     /// Another name that JSON input may use.
     pub alias: Option<String>,
-    /// Whether the JSON of a reply leaves it out.
+    /// Whether only an export shows it.
     pub is_hidden: bool,
     /// Whether it is an option that JSON leaves out if it is empty.
     pub is_omittable: bool,
+}
+
+/// Computes the default of a field.
+pub trait DefaultFactory: std::fmt::Debug + Send + Sync {
+    /// Returns a new default as postcard of the field's type.
+    fn compute(&self) -> Result<Vec<u8>, String>;
 }
 
 /// The fields of a struct, or the variants of an enum.
@@ -86,17 +94,18 @@ pub struct Fields {
     pub(super) list: Vec<Field>,
     /// Serde needs the names in this form.
     pub(super) names: &'static [&'static str],
+    pub(super) foreign: Option<Box<dyn super::ForeignJson>>,
 }
 
 impl FromIterator<Field> for Fields {
     fn from_iter<I: IntoIterator<Item = Field>>(fields: I) -> Self {
         let list = Vec::from_iter(fields);
-        Self { names: list.iter().map(|field| field.name).collect::<Vec<_>>().leak(), list }
+        Self { names: list.iter().map(|field| field.name).collect::<Vec<_>>().leak(), list, foreign: None }
     }
 }
 
 impl Field {
-    fn stored_name(&self) -> &'static str {
+    pub(super) fn stored_name(&self) -> &'static str {
         self.former_names.first().unwrap_or(&self.name)
     }
 }
@@ -122,7 +131,7 @@ impl Type {
             Self::Plain(plain) | Self::Restricted(plain, _) => Fingerprint::leaf(&plain.to_string()),
             Self::Parsed(_) => String::FINGERPRINT,
             Self::Reference => Fingerprint::leaf("odeon reference"),
-            Self::Stream => STREAM_FINGERPRINT,
+            Self::Stream(_) => STREAM_FINGERPRINT,
             Self::Library(name) => Fingerprint::leaf(name),
             Self::Duration => Duration::FINGERPRINT,
             Self::Time => SystemTime::FINGERPRINT,
@@ -144,7 +153,9 @@ impl Type {
             Self::Plain(plain) => shape.known(&plain.to_string(), 0),
             Self::Restricted(plain, mark) => shape.marked(mark).known(&plain.to_string(), 0),
             Self::Reference => Address::shape(shape),
-            Self::Stream => crate::ReplyStream::<()>::shape(shape),
+            Self::Stream(item) => {
+                shape.stream(ShapeWriter::written_by(item.fingerprint(), &|shape| item.write_shape(shape)))
+            }
             Self::Library(name) => shape.library(name, String::shape),
             Self::Duration => Duration::shape(shape),
             Self::Time => SystemTime::shape(shape),

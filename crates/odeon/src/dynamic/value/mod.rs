@@ -13,12 +13,15 @@ macro_rules! with_plain {
 
 mod defaults;
 mod description;
+mod foreign;
+mod nested;
 mod read;
 #[cfg(test)]
 mod tests;
 mod write;
 
-pub use description::{Field, Fields, Type};
+pub use description::{DefaultFactory, Field, Fields, Type};
+pub use foreign::{ForeignJson, JsonDirection, JsonForm};
 pub(super) use write::{serialize, serialize_all};
 
 use crate::{
@@ -31,7 +34,11 @@ use crate::{
         written::{Reader, UNKNOWN_SCHEMA, unsupported},
     },
 };
-use odeon_protocol::{Reason, frame::Codec, shape::NamedShape};
+use odeon_protocol::{
+    Reason,
+    frame::{Codec, UnknownFields},
+    shape::NamedShape,
+};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::{
     any::{Any, TypeId},
@@ -56,13 +63,15 @@ pub struct ValueType {
     pub name: &'static str,
     pub(crate) ty: Type,
     pub(crate) fingerprint: u64,
+    /// Whether reading and writing the JSON of a client runs the program's code.
+    pub has_foreign_json: bool,
 }
 
 impl ValueType {
     /// Defines a type. It is never freed.
     #[must_use]
     pub fn new(name: &'static str, ty: Type) -> &'static Self {
-        Box::leak(Box::new(Self { name, fingerprint: ty.fingerprint(), ty }))
+        Box::leak(Box::new(Self { name, fingerprint: ty.fingerprint(), has_foreign_json: ty.has_foreign_json(), ty }))
     }
 
     pub(crate) fn shape(&self) -> ShapeWriter {
@@ -80,7 +89,7 @@ impl ValueType {
     /// Returns whether the type is small and shallow enough to have a schema.
     #[must_use]
     pub fn has_schema(&self) -> bool {
-        matches!(self.ty, Type::ExitCause | Type::Stream) || !matches!(self.parsed_shape(), Shape::Opaque(_))
+        matches!(self.ty, Type::ExitCause | Type::Stream(_)) || !matches!(self.parsed_shape(), Shape::Opaque(_))
     }
 
     /// Returns whether the type is a table or contains one, in which case it cannot be sent.
@@ -98,7 +107,7 @@ impl ValueType {
     /// Converts a value to postcard of this type.
     pub(crate) fn read(&'static self, written: &WrittenAs, bytes: &[u8]) -> Result<Vec<u8>> {
         match (written.codec, &written.shape) {
-            (Codec::Json, _) => self.read_json(bytes, written.is_strict),
+            (Codec::Json, _) => self.read_stored_json(bytes, written.unknown_fields),
             (Codec::Raw | Codec::Cbor, _) => Err(self.cannot("be deserialized", &"its codec is not supported")),
             _ if !written.differs_from(self.fingerprint) => Ok(bytes.to_vec()),
             (_, Some(shape)) => shape
@@ -109,22 +118,38 @@ impl ValueType {
         }
     }
 
-    /// Converts JSON to postcard. An unknown field is an error if `is_strict` is set.
-    pub fn read_json(&self, json: &[u8], is_strict: bool) -> Result<Vec<u8>> {
-        let unreadable = |why: &dyn Display| self.cannot("be deserialized from JSON", why);
-        let (bytes, unknown) = json::decode_seed(&self.ty, json).map_err(|why| unreadable(&why))?;
-        match unknown {
-            Some(field) if is_strict => return Err(unreadable(&format_args!("unknown field `{field}`"))),
-            Some(field) => json::warn_of_unknown(self.name, &field),
-            None => {}
-        }
-        Ok(bytes)
+    /// Converts a client's JSON to postcard.
+    pub fn read_json(&self, json: &[u8], unknown_fields: UnknownFields) -> Result<Vec<u8>> {
+        self.read_json_as(JsonForm::Foreign(unknown_fields), json, unknown_fields)
     }
 
-    /// Converts postcard to JSON.
-    pub fn write_json(&self, bytes: &[u8]) -> Result<Vec<u8>> {
+    /// Does the same as [`Self::read_json`], but also accepts the form in which 0.1 has stored a foreign type.
+    pub(crate) fn read_stored_json(&self, json: &[u8], unknown_fields: UnknownFields) -> Result<Vec<u8>> {
+        if !self.has_foreign_json {
+            return self.read_json(json, unknown_fields);
+        }
+        let read = |form| self.read_json_as(form, json, unknown_fields);
+        read(JsonForm::Foreign(UnknownFields::RefuseMisspelled))
+            .or_else(|error| read(JsonForm::OwnUnchecked).map_err(|_| error))
+    }
+
+    /// Converts JSON whose foreign types have the given form.
+    pub fn read_json_as(&self, form: JsonForm, json: &[u8], unknown_fields: UnknownFields) -> Result<Vec<u8>> {
+        let unreadable = |why: &dyn Display| self.cannot("be deserialized from JSON", why);
+        let (bytes, unknown) = form.apply_to(|| json::decode_seed(&self.ty, json)).map_err(|why| unreadable(&why))?;
+        let judge = |field: String| json::judge_unknown(unknown_fields, (self.name, &field), json, &|| self.shape());
+        unknown.map_or(Ok(()), judge).map(|()| bytes).map_err(|why| unreadable(&why))
+    }
+
+    /// Converts postcard to the JSON that a client gets.
+    pub fn write_json(&'static self, bytes: &[u8]) -> Result<Vec<u8>> {
+        json::encode(&Value::Typed(self, bytes.to_vec())).map_err(|why| self.cannot("be serialized as JSON", &why))
+    }
+
+    /// Converts postcard to JSON in [`JsonForm::Own`], without secrets and hidden fields.
+    pub fn write_own_json(&self, bytes: &[u8]) -> Result<Vec<u8>> {
         let mut json = serde_json::Serializer::new(Vec::new());
-        serialize(&self.ty, bytes, &mut json).map_err(|why| self.cannot("be serialized as JSON", &why))?;
+        write::serialize_own(&self.ty, bytes, &mut json).map_err(|why| self.cannot("be serialized as JSON", &why))?;
         Ok(json.into_inner())
     }
 

@@ -1,6 +1,6 @@
 //! Reads a value from JSON or from another version of its type, and writes it as postcard of its own type.
 
-use super::{Field, Fields, Type, put};
+use super::{Field, Fields, Type, foreign, put};
 use crate::{
     json::{
         Json, decode_seed,
@@ -78,6 +78,17 @@ impl<'de> DeserializeSeed<'de> for Append<'_> {
     type Value = ();
 
     fn deserialize<D: Deserializer<'de>>(self, from: D) -> Result<(), D::Error> {
+        let Some(library) = self.0.foreign_json().filter(|_| from.is_human_readable()) else { return self.read(from) };
+        let read_own = |from| {
+            let mut out = Vec::new();
+            Append(self.0, &mut out).read(from).map(|()| out)
+        };
+        foreign::read(library, from, read_own).map(|bytes| self.1.extend(bytes))
+    }
+}
+
+impl Append<'_> {
+    fn read<'de, D: Deserializer<'de>>(self, from: D) -> Result<(), D::Error> {
         match self.0 {
             ty if ty.is_unit() => <()>::deserialize(from),
             // Parsing it would sort its keys and round its large numbers.
@@ -97,7 +108,7 @@ impl<'de> DeserializeSeed<'de> for Append<'_> {
                 })
             }
             Type::Parsed(_) | Type::Library(_) => copy::<String, _>(from, self.1),
-            Type::Reference | Type::Stream if from.is_human_readable() => {
+            Type::Reference | Type::Stream(_) if from.is_human_readable() => {
                 let address = String::deserialize(from)?.parse::<Address>();
                 address.map(|address| put(self.1, &address)).map_err(Error::custom)
             }
@@ -105,7 +116,7 @@ impl<'de> DeserializeSeed<'de> for Append<'_> {
                 let bytes = unhex(&String::deserialize(from)?.replace('-', "")).filter(|bytes| bytes.len() == 16);
                 bytes.map(|bytes| put(self.1, &bytes)).ok_or_else(|| Error::custom("expected a UUID"))
             }
-            Type::Reference | Type::Stream => copy::<Address, _>(from, self.1),
+            Type::Reference | Type::Stream(_) => copy::<Address, _>(from, self.1),
             Type::Table(_) => copy::<StateBytes, _>(from, self.1),
             Type::Uuid => copy::<Vec<u8>, _>(from, self.1),
             Type::Duration => copy::<Duration, _>(from, self.1),
@@ -277,7 +288,11 @@ fn read_fields<'de, A: MapAccess<'de>>(
             return Err(Error::duplicate_field(field.name));
         }
     }
-    for (field, value) in fields.list.iter().zip(&values) {
+    for (field, value) in fields.list.iter().zip(&mut values) {
+        // For JSON, the binding calls the factory when it validates the object.
+        if let (None, Some(factory), Source::Conversion) = (&value, &field.default_factory, source) {
+            *value = Some(factory.compute().map_err(Error::custom)?);
+        }
         match (value.as_ref().or(field.default.as_ref()), &field.ty) {
             (Some(bytes), _) => out.extend(bytes),
             (None, Type::Option(_)) => out.push(0),

@@ -17,6 +17,7 @@ fn field(name: &'static str, ty: Type) -> Field {
         ty,
         default: None,
         is_default_computed: false,
+        default_factory: None,
         is_required: false,
         alias: None,
         is_hidden: false,
@@ -65,7 +66,7 @@ fn assert_twin<T: Schema>(value: &T, ty: Type) {
     let (name, ty) = (std::any::type_name::<T>(), ValueType::new("twin", ty));
     let [bytes, json] = [Codec::Postcard, Codec::Json].map(|codec| wire::write(codec, value).unwrap());
     assert_eq!(ty.named_shape(), ShapeWriter::named_shape::<T>(), "{name}");
-    assert_eq!(ty.read_json(&json, true).unwrap(), bytes, "{name}");
+    assert_eq!(ty.read_json(&json, UnknownFields::Refuse).unwrap(), bytes, "{name}");
     assert_eq!(ty.write_json(&bytes).unwrap(), json, "{name}");
     assert_eq!(wire::write(Codec::Postcard, &Value::Typed(ty, bytes.clone())).unwrap(), bytes, "{name}");
     for end in 0..bytes.len() {
@@ -123,7 +124,7 @@ fn a_value_that_does_not_fit_is_refused_with_its_field() {
         assert!(error.text().contains(name) && !error.may_have_run(), "{error}");
     }
     let ty = ValueType::new("Order", order_type());
-    assert_eq!(ty.read_json(br#"{"figures":[],"amount":1}"#, true).unwrap(), [1, 0, 0]);
+    assert_eq!(ty.read_json(br#"{"figures":[],"amount":1}"#, UnknownFields::Refuse).unwrap(), [1, 0, 0]);
     for (json, why) in [
         (r#"{"price":256,"figures":[]}"#, "field `price`"),
         (r#"{"price":1}"#, "missing field `figures`"),
@@ -131,7 +132,7 @@ fn a_value_that_does_not_fit_is_refused_with_its_field() {
         (r#"{"price":1,"figures":["Line"]}"#, "unknown variant `Line`"),
         (r#"{"price":1,"figures":[],"prize":2}"#, "unknown field `prize`"),
     ] {
-        let error = ty.read_json(json.as_bytes(), true).unwrap_err();
+        let error = ty.read_json(json.as_bytes(), UnknownFields::Refuse).unwrap_err();
         assert!(error.text().contains(why), "{json}: {error}");
     }
 }

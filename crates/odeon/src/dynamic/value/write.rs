@@ -5,11 +5,12 @@ use crate::{json::Json, shape::Plain};
 use odeon_protocol::{
     Address, ExitCause,
     limits::BODY_BYTES_MAX,
-    shape::{Postcard, next},
+    shape::{Postcard, SECRET, next},
     state::hex,
 };
 use serde::{
     Deserialize, Serialize, Serializer,
+    de::DeserializeSeed,
     ser::{Error, SerializeMap, SerializeTuple},
 };
 use serde_json::value::RawValue;
@@ -18,20 +19,24 @@ use std::{
     time::{Duration, SystemTime},
 };
 
-/// The name of pydantic's `SecretStr`, which is masked in the JSON of a reply.
-const SECRET: &str = "python secret";
-
 pub(crate) fn serialize<S: Serializer>(ty: &Type, bytes: &[u8], to: S) -> Result<S::Ok, S::Error> {
+    serialize_with(ty, bytes, Hidden::ByLibrary, to)
+}
+
+/// Does the same as [`serialize`], but JSON has Odeon's own form for every type. It runs none of the program's code.
+pub(super) fn serialize_own<S: Serializer>(ty: &Type, bytes: &[u8], to: S) -> Result<S::Ok, S::Error> {
     serialize_with(ty, bytes, Hidden::Omitted, to)
 }
 
-/// Does the same as [`serialize`], but JSON includes the hidden fields.
+/// Does the same as [`serialize_own`], but JSON includes the hidden fields.
 pub(crate) fn serialize_all<S: Serializer>(ty: &Type, bytes: &[u8], to: S) -> Result<S::Ok, S::Error> {
     serialize_with(ty, bytes, Hidden::Written, to)
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Hidden {
+    /// A foreign type's library writes its JSON. Elsewhere they are omitted.
+    ByLibrary,
     Omitted,
     Written,
 }
@@ -72,16 +77,22 @@ impl Serialize for NextValue<'_, '_> {
         let part = |ty| NextValue(ty, self.1, self.2);
         match self.0 {
             ty if ty.is_unit() => to.serialize_unit(),
+            ty if let (Some(library), Hidden::ByLibrary) = (ty.foreign_json(), self.2) => {
+                let bytes = ty.deserialize(&mut *self.1.borrow_mut()).map_err(Error::custom)?;
+                RawValue::from_string(library.write(&bytes).map_err(Error::custom)?)
+                    .map_err(Error::custom)?
+                    .serialize(to)
+            }
             // Parsing it would round its large numbers.
             Type::Plain(Plain::Json) => {
                 serde_json::from_str::<&RawValue>(self.take()?).map_err(Error::custom)?.serialize(to)
             }
             Type::Plain(plain) | Type::Restricted(plain, _) => with_plain!(plain, copy(self, to)),
-            Type::Library(SECRET) if self.2 == Hidden::Omitted => {
+            Type::Library(SECRET) if self.2 != Hidden::Written => {
                 self.take::<&str, _>().and_then(|_| to.serialize_str("**********"))
             }
             Type::Parsed(_) | Type::Library(_) => copy::<&str, _>(self, to),
-            Type::Reference | Type::Stream => to.collect_str(&self.take::<Address, _>()?),
+            Type::Reference | Type::Stream(_) => to.collect_str(&self.take::<Address, _>()?),
             Type::Duration => copy::<Duration, _>(self, to),
             Type::Time => copy::<SystemTime, _>(self, to),
             Type::ExitCause => copy::<ExitCause, _>(self, to),
@@ -98,7 +109,7 @@ impl Serialize for NextValue<'_, '_> {
                 let mut object = to.serialize_map(None)?;
                 for field in &fields.list {
                     match &field.ty {
-                        ty if field.is_hidden && self.2 == Hidden::Omitted => {
+                        ty if field.is_hidden && self.2 != Hidden::Written => {
                             serde_json::to_writer(std::io::sink(), &part(ty)).map_err(Error::custom)?;
                         }
                         Type::Option(inner) if field.is_omittable => {

@@ -40,7 +40,12 @@ impl StreamType {
             name: NEXT_MESSAGE,
             former_names: &[],
             doc: "",
-            body: Box::leak(Box::new(ValueType { name: NEXT_MESSAGE, ty: Type::Plain(Plain::Unit), fingerprint })),
+            body: Box::leak(Box::new(ValueType {
+                name: NEXT_MESSAGE,
+                ty: Type::Plain(Plain::Unit),
+                fingerprint,
+                has_foreign_json: false,
+            })),
             reply: batch,
             is_idempotent: false,
             is_internal: false,

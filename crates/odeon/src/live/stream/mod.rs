@@ -174,12 +174,24 @@ impl<T: Schema + Send + 'static> Schema for ReplyStream<T> {
     const OWES: bool = true;
 
     fn shape(shape: &mut ShapeWriter) {
-        shape.known("odeon stream", Self::FINGERPRINT);
+        shape.stream(ShapeWriter::written::<T>());
     }
 }
 
 impl<T: Schema + Send + 'static> fmt::Debug for ReplyStream<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("ReplyStream").field("source", &self.source).finish_non_exhaustive()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_review_sees_the_items_of_a_stream_although_its_shape_does_not_depend_on_them() {
+        assert_eq!(ShapeWriter::of::<ReplyStream<u8>>(), ShapeWriter::of::<ReplyStream<String>>());
+        let item = ShapeWriter::written::<ReplyStream<String>>().into_stream_item();
+        assert_eq!(item, Some(ShapeWriter::written::<String>().into_described()));
     }
 }

@@ -187,7 +187,11 @@ fn encode<M: Message>(message: &M, table: &MessageTable) -> Result<(Vec<u8>, usi
         return Err(Error::new(Reason::TooBig, text));
     }
     let is_internal = table.dynamic.map_or(M::INTERNAL, |message| message.is_internal);
-    let json = if is_internal { None } else { wire::write(Codec::Json, message).ok() };
+    let json = match table.dynamic {
+        _ if is_internal => None,
+        Some(dynamic) => dynamic.body.write_json(&body).ok(),
+        None => wire::write(Codec::Json, message).ok(),
+    };
     body.extend(json.filter(|json| bytes + json.len() <= PUBLICATION_BYTES_MAX).unwrap_or_default());
     Ok((body, bytes))
 }

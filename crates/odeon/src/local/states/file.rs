@@ -12,6 +12,7 @@
 //!
 //! An actor's creation has a second file of the same format. Releases that do not know its extension ignore it.
 
+use super::expected::{self, EXPECTED};
 use odeon_protocol::{
     Reason,
     control::Refusal,
@@ -54,13 +55,22 @@ pub(super) struct StateFile {
 pub(super) enum FileError {
     #[error(transparent)]
     Io(#[from] io::Error),
-    #[error("the file is damaged. Restore it from a backup, or remove it")]
+    #[error(
+        "the file is damaged. Restore it from a backup. To start its actor without it, move it away together with any \
+         folder of the same name that ends in `.tables`, and remove the file of the same name in `{EXPECTED}`"
+    )]
     Damaged,
+    #[error(
+        "the file was removed. Restore it from a backup. To start its actor without it, move away any folder of the same \
+         name that ends in `.tables`, and remove the file of the same name in `{EXPECTED}`"
+    )]
+    Removed,
     #[error("the file belongs to {name}. Rename it to {}, or remove it", expected.display())]
     Renamed { name: Arc<str>, expected: PathBuf },
 }
 
 impl FileError {
+    /// Returns whether there is no file, and none is expected.
     pub(super) fn is_missing(&self) -> bool {
         matches!(self, Self::Io(error) if error.kind() == io::ErrorKind::NotFound)
     }
@@ -74,7 +84,11 @@ impl FileError {
 impl StateFile {
     /// Reads and verifies a file.
     pub(super) fn read(path: &Path) -> Result<Self, FileError> {
-        let file = Self::decode(&fs::read(path)?).ok_or(FileError::Damaged)?;
+        let bytes = fs::read(path).map_err(|error| match error.kind() {
+            io::ErrorKind::NotFound if expected::contains(path) => FileError::Removed,
+            _ => error.into(),
+        })?;
+        let file = Self::decode(&bytes).ok_or(FileError::Damaged)?;
         let expected = path_of(Path::new(""), &file.name).with_extension(path.extension().unwrap_or_default());
         if path.ends_with(&expected) { Ok(file) } else { Err(FileError::Renamed { name: file.name, expected }) }
     }

@@ -4,10 +4,12 @@
 //! saves go directly to their files, and more share a [`GroupCommit`].
 
 use super::{
+    allows_data_loss,
     creations::StoredCreation,
+    expected::{self, EXPECTED},
     file::{CREATION, FileError, StateFile, path_of},
     group_commit::{GroupCommit, StateReader},
-    journal::Record,
+    journal::{self, Record},
     lock::{FORMAT_FILE, FolderLock},
     page_files::PageFolders,
     scan::{RenamedFiles, Scan},
@@ -20,14 +22,14 @@ use odeon_protocol::{
     Reason,
     control::Refusal,
     state::StateBytes,
-    table::{PageReply, PageRequest},
+    table::{PageAction, PageReply, PageRequest},
 };
+use odeon_transport::os::create_private_folder;
 use std::{
     collections::{HashMap, HashSet},
     fmt::Display,
-    fs::{self, DirBuilder, File},
+    fs::{self, File},
     io, mem,
-    os::unix::fs::DirBuilderExt,
     path::{Path, PathBuf},
     sync::{
         Arc,
@@ -71,10 +73,17 @@ impl StateFolder {
         let at = |path: &Path, error: &dyn Display| {
             Error::other(format!("cannot store states at {}: {error}", path.display()))
         };
-        DirBuilder::new().recursive(true).mode(0o700).create(folder).map_err(|error| at(folder, &error))?;
+        create_private_folder(folder).map_err(|error| at(folder, &error))?;
         let lock = FolderLock::acquire(folder).map_err(|error| at(folder, &error))?;
         // The program may change its working directory later.
         let path = std::path::absolute(folder).map_err(|error| at(folder, &error))?;
+        // A marker may only be added for a file that is on disk, and a killed program may not have synced the folder.
+        create_private_folder(&path.join(EXPECTED))
+            .and_then(|()| sync_folder(&path))
+            .map_err(|error| at(folder, &error))?;
+        if allows_data_loss() {
+            journal::salvage(&path).map_err(|error| at(folder, &error))?;
+        }
         let group = GroupCommit::open(&path).map_err(|error| at(folder, &error))?;
         let mut scan = Scan::of(&group.states, found).map_err(|error| at(folder, &error))?;
         let (renamed, tables) = (mem::take(&mut scan.renamed), mem::take(&mut scan.tables));
@@ -134,6 +143,16 @@ impl Change {
         }
     }
 
+    /// Returns the files that the change writes or removes, each with whether it exists afterwards.
+    fn files(&self, folder: &Path, name: &str, has_record: bool) -> impl Iterator<Item = (PathBuf, bool)> + use<> {
+        let state = self.state.as_ref().filter(|state| state.is_none() || !has_record);
+        let state = state.map(|state| (path_of(folder, name), state.is_some()));
+        let creation = self.creation.as_ref();
+        state
+            .into_iter()
+            .chain(creation.map(|creation| (path_of(folder, name).with_extension(CREATION), creation.is_some())))
+    }
+
     const fn is_save(&self) -> bool {
         matches!(self.state, Some(Some(_)))
     }
@@ -177,7 +196,12 @@ fn serve(
             }
         }
         for (request, reply) in pages {
-            if let Err(Err(refusal)) = reply.send(tables.answer(&group.states, request)) {
+            let prepared = match request.action {
+                PageAction::Write { .. } => group.write_file(&request.owner),
+                _ => Ok(()),
+            };
+            let prepared = prepared.map_err(|error| refusal(&group.states.folder, &error));
+            if let Err(Err(refusal)) = reply.send(prepared.and_then(|()| tables.answer(&group.states, request))) {
                 tracing::error!(error = refusal.text, "the pages of a table could not be read or written");
             }
         }
@@ -213,22 +237,28 @@ fn commit(group: &mut GroupCommit, changes: HashMap<Arc<str>, Change>, tables: &
     let recorded: HashSet<_> = records.iter().map(|record| record.name().clone()).collect();
     let journaled = if records.is_empty() { Ok(()) } else { group.commit(records).map_err(refusal) };
     let repaired = group.repair().map_err(refusal);
+    let files = changes.iter().flat_map(|(name, change)| change.files(folder, name, recorded.contains(name)));
+    let unmarked = expected::remove(folder, files.filter(|(_, exists)| !exists).map(|(path, _)| path)).map_err(refusal);
     let mut has_changed_files = false;
     let apply = |(name, change): (Arc<str>, Change)| {
         let has_record = recorded.contains(&name);
         let mut result = if has_record { journaled.clone() } else { repaired.clone() };
         if !(has_record && change.is_save() && change.creation.is_none()) {
             has_changed_files = true;
-            result = result.and_then(|()| change.apply(folder, &name, has_record).map_err(refusal));
+            result =
+                result.and(unmarked.clone()).and_then(|()| change.apply(folder, &name, has_record).map_err(refusal));
         }
         (name, result, change)
     };
     let applied: Vec<_> = changes.into_iter().map(apply).collect();
     let synced = if has_changed_files { sync_folder(folder).map_err(refusal) } else { Ok(()) };
-    for (name, result, Change { state, receipts, .. }) in applied {
+    for (name, result, change) in applied {
         let result = result.and_then(|()| synced.clone());
+        let files = change.files(folder, &name, recorded.contains(&name));
+        files.filter(|(_, exists)| *exists && result.is_ok()).for_each(|(path, _)| expected::add(&path));
+        let Change { state, receipts, .. } = change;
         if let (Ok(()), Some(state)) = (&result, state)
-            && let Err(error) = tables.sweep(folder, &name, state.as_ref())
+            && let Err(error) = tables.sweep(group, &name, state.as_ref())
         {
             tracing::warn!(actor = &*name, %error, "the files of a cleared table could not be removed");
         }
@@ -259,13 +289,11 @@ fn read(states: &StateReader, name: &str, renamed: Option<&PathBuf>) -> Loaded {
     let path = &path_of(&states.folder, name);
     match states.read(name) {
         Ok(file) => Ok(Some(file.state)),
-        // Without the folder, a missing file does not show that the actor is new.
-        Err(error) if error.is_missing() && path.with_file_name(FORMAT_FILE).exists() => {
-            match renamed.map(|other| (other, StateFile::read(other))) {
-                Some((other, Err(error @ FileError::Renamed { .. }))) => Err(error.at(other)),
-                _ => Ok(None),
-            }
-        }
-        Err(error) => Err(error.at(path)),
+        Err(error) => match renamed.map(|other| (other, StateFile::read(other))) {
+            Some((other, Err(error @ FileError::Renamed { .. }))) if !path.exists() => Err(error.at(other)),
+            // Without the folder, a missing file does not show that the actor is new.
+            _ if error.is_missing() && path.with_file_name(FORMAT_FILE).exists() => Ok(None),
+            _ => Err(error.at(path)),
+        },
     }
 }

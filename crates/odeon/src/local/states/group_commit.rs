@@ -4,8 +4,11 @@
 //!   its saves go to the journal, and reads do not use its file.
 //! - **GC-2.** The file of a journaled name is removed only after a record has released the name, because recovery would bring it back.
 //! - **GC-3.** A state whose file cannot be written moves to the next journal, so it does not stop the saves of other actors.
+//! - **GC-4.** The file of a journaled name is written before its pages change. The file's tables are then readable even if the journal
+//!   is lost.
 
 use super::{
+    expected,
     file::{FileError, StateFile, path_of},
     folder::sync_folder,
     journal::{Journal, Record},
@@ -16,6 +19,7 @@ use std::{
     collections::HashMap,
     io, mem,
     path::{Path, PathBuf},
+    slice,
     sync::Arc,
     time::{Duration, Instant},
 };
@@ -104,7 +108,7 @@ impl GroupCommit {
         });
         states.apply(recovered.current, false);
         for Journaled { file, .. } in states.journaled.lock().values_mut() {
-            // A release that ignores the journal may have run in the meantime.
+            // The later records may have been lost, or a release that ignores the journal may have run in the meantime.
             if let Ok(stored) = StateFile::read(&path_of(folder, &file.name))
                 && stored.id > file.id
             {
@@ -228,6 +232,14 @@ impl GroupCommit {
         Ok(())
     }
 
+    /// Brings the file of a name up to date (GC-4).
+    pub(super) fn write_file(&self, name: &Arc<str>) -> io::Result<()> {
+        if !self.states.is_journaled(name) {
+            return Ok(());
+        }
+        self.write_files(slice::from_ref(name)).pop().map_or(Ok(()), |(_, error)| Err(error))
+    }
+
     /// Writes the files of those names that are journaled, and returns the failures.
     fn write_files(&self, names: &[Arc<str>]) -> Vec<(Arc<str>, io::Error)> {
         let folder = &self.states.folder;
@@ -235,7 +247,10 @@ impl GroupCommit {
         let written = StateFile::write_all(&files, folder);
         let synced = sync_folder(folder);
         let failure = |(file, written): (StateFile, io::Result<()>)| {
-            let error = written.as_ref().and(synced.as_ref()).err()?;
+            let Err(error) = written.as_ref().and(synced.as_ref()) else {
+                expected::add(&path_of(folder, &file.name));
+                return None;
+            };
             let text = format!("{}: {error}", path_of(Path::new(""), &file.name).display());
             Some((file.name, io::Error::new(error.kind(), text)))
         };

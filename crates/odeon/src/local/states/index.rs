@@ -16,6 +16,8 @@ const RETRY_DELAY: (u64, u64) = (1000, 600_000);
 pub(super) struct StateIndex {
     /// Every stored name, with its due time and the time of its next wake.
     names: BTreeMap<Arc<str>, Option<(UnixMillis, UnixMillis)>>,
+    /// The names that have only a placeholder.
+    placeholders: BTreeSet<Arc<str>>,
     wakes: BTreeSet<DueEntry>,
     /// When each woken actor stops counting toward [`WOKEN_MAX`].
     woken: BTreeMap<Arc<str>, UnixMillis>,
@@ -32,6 +34,17 @@ impl StateIndex {
         }
     }
 
+    pub(super) fn set_placeholder(&mut self, name: &Arc<str>, is_placeholder: bool) {
+        match is_placeholder {
+            true => self.placeholders.insert(name.clone()),
+            false => self.placeholders.remove(name),
+        };
+    }
+
+    pub(super) fn has_placeholder(&self, name: &str) -> bool {
+        self.placeholders.contains(name)
+    }
+
     /// Schedules a wake for an actor that is not running, if it has active tasks. Returns whether it has.
     pub(super) fn resume_tasks(&mut self, name: &Arc<str>, at: UnixMillis) -> bool {
         let Some(Some((MUST_RUN, wake))) = self.names.get_mut(name) else { return false };
@@ -42,6 +55,7 @@ impl StateIndex {
     /// Removes a name. Returns its due time if the name was there.
     pub(super) fn remove(&mut self, name: &Arc<str>) -> Option<Option<UnixMillis>> {
         self.woken.remove(name);
+        self.placeholders.remove(name);
         let times = self.names.remove(name)?;
         Some(times.inspect(|(_, wake)| _ = self.wakes.remove(&(*wake, name.clone()))).map(|(due, _)| due))
     }

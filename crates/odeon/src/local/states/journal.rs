@@ -5,9 +5,11 @@
 //! ```
 //!
 //! The checksum is FNV-1a of the frame's offset and its records, so a frame inside a user's state is not valid. Each frame is synced before
-//! the next one is written. An invalid frame is therefore a torn write if it is the last one, and damage otherwise.
+//! the next one is written, and the file's [marker](super::expected) then records the new length. An invalid frame is therefore a torn
+//! write if it is the last one and follows that length, and damage otherwise.
 
 use super::{
+    ALLOW_DATA_LOSS, expected,
     file::StateFile,
     folder::{remove, sync_folder},
 };
@@ -71,13 +73,13 @@ impl Journal {
                 tracing::warn!(
                     folder = %folder.display(),
                     bytes,
-                    "discarding an incomplete commit at the end of the journal. After a crash, it had not been \
-                     acknowledged. If the folder is a copy, check that the copy is complete"
+                    "discarding an incomplete commit at the end of the journal, which had not been acknowledged"
                 );
             }
             (journal.file, journal.len, journal.is_torn, recovered.current) = (Some(file), len, true, records);
             // This also syncs the last frame, which may exist only in the page cache.
             journal.repair().and_then(|()| sync_folder(folder))?;
+            expected::set_length(&folder.join(CURRENT), len);
         }
         Ok((journal, recovered))
     }
@@ -110,24 +112,55 @@ impl Journal {
         if file.metadata()?.nlink() == 0 {
             return Err(io::Error::new(io::ErrorKind::NotFound, "the journal was removed"));
         }
-        (self.len, self.is_torn) = (self.len + frame.len() as u64, false);
+        self.len += frame.len() as u64;
+        self.is_torn = false;
+        expected::set_length(&self.folder.join(CURRENT), self.len);
         Ok(())
     }
 
     /// Makes the current file the old one. There must be no old one.
     pub(super) fn rotate(&mut self) -> io::Result<()> {
         self.repair()?;
-        // Creating the next file syncs the folder. Until then, either name gives the same records.
-        match fs::rename(self.folder.join(CURRENT), self.folder.join(OLD)) {
+        let old = self.folder.join(OLD);
+        expected::remove(&self.folder, [self.folder.join(CURRENT)])?;
+        match fs::rename(self.folder.join(CURRENT), &old) {
+            Ok(()) if sync_folder(&self.folder).is_ok() => expected::set_length(&old, self.len),
             Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
-            _ => (self.file, self.len) = (None, 0),
+            // Creating the next file syncs the folder. Until then, either name gives the same records.
+            _ => {}
         }
+        self.file = None;
+        self.len = 0;
         Ok(())
     }
 
     pub(super) fn remove_old(&self) -> io::Result<()> {
+        expected::remove(&self.folder, [self.folder.join(OLD)])?;
         remove(&self.folder.join(OLD)).and_then(|()| sync_folder(&self.folder))
     }
+}
+
+/// Replaces each damaged file with its intact frames, and keeps the original as `NAME.damaged`.
+pub(super) fn salvage(folder: &Path) -> io::Result<()> {
+    for name in FILES {
+        let path = folder.join(name);
+        if !read(&path, name == CURRENT).is_err_and(|error| error.kind() == io::ErrorKind::InvalidData) {
+            continue;
+        }
+        tracing::warn!(file = %path.display(), "continuing without the saves that the journal has lost");
+        let bytes = if path.exists() { fs::read(&path)? } else { Vec::new() };
+        let frames = (0..bytes.len()).filter_map(|offset| postcard::from_bytes(frame_at(&bytes, offset)?).ok());
+        let records = frames.collect::<Vec<Vec<Record>>>().concat();
+        let draft = folder.join("journal.new");
+        for (file, contents) in [(&folder.join(format!("{name}.damaged")), &bytes), (&draft, &encode(0, &records)?)] {
+            fs::write(file, contents)?;
+            File::open(file)?.sync_data()?;
+        }
+        expected::remove(folder, [path.clone()])?;
+        fs::rename(draft, path)?;
+        sync_folder(folder)?;
+    }
+    Ok(())
 }
 
 fn create(folder: &Path) -> io::Result<File> {
@@ -168,24 +201,28 @@ fn decode(bytes: &[u8], may_be_torn: bool) -> Option<(Vec<Record>, u64)> {
 
 fn read(path: &Path, may_be_torn: bool) -> io::Result<Option<(Vec<Record>, u64)>> {
     let name = path.file_name().unwrap_or_default().display();
-    let bytes = match fs::read(path) {
-        Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-        bytes => bytes.map_err(|error| io::Error::new(error.kind(), format!("`{name}` cannot be read: {error}")))?,
-    };
-    let damaged = || {
+    let lost = |how: &str| {
         let text = format!(
-            "the file `{name}` is damaged. It has the last saves before a crash. Restore the folder from a backup, or \
-             remove that file to continue with older states"
+            "the file `{name}` {how}. It has the last saves before a crash. Restore the folder from a backup. To continue \
+             without the lost saves, start the program once with {ALLOW_DATA_LOSS}=1"
         );
         io::Error::new(io::ErrorKind::InvalidData, text)
     };
-    decode(&bytes, may_be_torn).map(Some).ok_or_else(damaged)
+    let committed = expected::length(path);
+    let bytes = match fs::read(path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {
+            return if committed.is_some() { Err(lost("was removed")) } else { Ok(None) };
+        }
+        bytes => bytes.map_err(|error| io::Error::new(error.kind(), format!("`{name}` cannot be read: {error}")))?,
+    };
+    let decoded = decode(&bytes, may_be_torn).filter(|(_, len)| Some(*len) >= committed);
+    decoded.map(Some).ok_or_else(|| lost("is damaged or truncated"))
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use odeon_protocol::state::SaveId;
+    use odeon_protocol::{damage::Damage, state::SaveId};
 
     fn saved(state: &[u8]) -> Record {
         Record::Saved(StateFile {
@@ -233,6 +270,29 @@ mod tests {
         journal.rotate().unwrap();
         let (_, recovered) = Journal::open(folder.path()).unwrap();
         assert_eq!(recovered.old.unwrap()[2..], [saved(b"2")]);
+    }
+
+    #[test]
+    fn a_file_that_is_cut_or_removed_is_refused_and_its_intact_frames_can_be_kept() {
+        let frame_bytes = encode(0, &[saved(b"1")]).unwrap().len();
+        let damages = [(Damage::Cut(frame_bytes), 1), (Damage::FlippedBit(frame_bytes, 0), 2), (Damage::Removal, 0)];
+        for (name, (damage, kept)) in FILES.into_iter().flat_map(|name| damages.map(|damage| (name, damage))) {
+            let folder = tempfile::tempdir().unwrap();
+            fs::create_dir(folder.path().join(expected::EXPECTED)).unwrap();
+            let (mut journal, _) = Journal::open(folder.path()).unwrap();
+            [b"1", b"2", b"3"].iter().for_each(|state| journal.append(&[saved(*state)]).unwrap());
+            if name == OLD {
+                journal.rotate().unwrap();
+            }
+            let path = folder.path().join(name);
+            let left = damage.apply(fs::read(&path).unwrap());
+            left.map_or_else(|| fs::remove_file(&path), |bytes| fs::write(&path, bytes)).unwrap();
+            let error = Journal::open(folder.path()).err().unwrap().to_string();
+            assert!(error.contains(ALLOW_DATA_LOSS), "{name}, {damage:?}: {error}");
+            salvage(folder.path()).unwrap();
+            let (_, Recovered { old, current }) = Journal::open(folder.path()).unwrap();
+            assert_eq!(old.unwrap_or(current).len(), kept, "{name}, {damage:?}");
+        }
     }
 
     #[test]

@@ -1,6 +1,7 @@
 //! The state store of a program without an agent. States are either in memory or in a folder, never in both.
 
 mod creations;
+mod expected;
 mod file;
 mod folder;
 mod group_commit;
@@ -24,6 +25,7 @@ use file::{StateFile, path_of};
 use folder::{Loaded, Receipt, Request, StateFolder};
 use index::StateIndex;
 use memory::MemoryStates;
+use odeon_cluster::workflow::setback;
 use odeon_protocol::{
     Reason,
     api::Page,
@@ -31,7 +33,7 @@ use odeon_protocol::{
     limits::STATE_PAGE_BYTES,
     state::{SaveId, StateSave},
     table::{PageAction, PageReply, PageRequest},
-    workflow::{UnixMillis, due_of},
+    workflow::{UnixMillis, due_of, is_placeholder},
 };
 use parking_lot::Mutex;
 pub(super) use review::TypeReviews;
@@ -117,6 +119,13 @@ impl SaveOrder {
     }
 }
 
+/// The variable with which a program accepts a loss that would otherwise stop it.
+const ALLOW_DATA_LOSS: &str = "ODEON_ALLOW_DATA_LOSS";
+
+fn allows_data_loss() -> bool {
+    std::env::var(ALLOW_DATA_LOSS).is_ok_and(|value| ["1", "true", "yes", "on"].contains(&&*value.to_lowercase()))
+}
+
 fn closed() -> Refusal {
     Refusal { reason: Reason::Unreachable, text: "the state folder has been closed".to_owned() }
 }
@@ -146,9 +155,11 @@ impl LocalStates {
     }
 
     /// Stores states in the folder from now on. Returns the largest epoch in its files.
-    pub(super) fn keep_in(&self, path: &Path) -> Result<u64> {
+    pub(super) fn keep_in(&self, path: &Path, now: UnixMillis) -> Result<u64> {
         let mut found = Vec::new();
-        let (folder, scan) = StateFolder::open(path, |file| found.push((file.name.clone(), due_of(&file.state.0))))?;
+        let (folder, scan) = StateFolder::open(path, |file| {
+            found.push((file.name.clone(), setback::due_at(&file.state.0, now), is_placeholder(&file.state.0)))
+        })?;
         let mut store = self.0.lock();
         let Place::Memory(states) = &mut store.place else {
             folder.close();
@@ -167,7 +178,10 @@ impl LocalStates {
             folder.send(Request::SetCreation(name, Some(creation), None));
         }
         scan.unreadable.iter().for_each(|name| store.index.insert(name, None));
-        found.into_iter().for_each(|(name, due)| store.index.insert(&name, due));
+        for (name, due, is_placeholder) in found {
+            store.index.insert(&name, due);
+            store.index.set_placeholder(&name, is_placeholder);
+        }
         store.place = Place::Folder(folder);
         Ok(scan.latest_epoch)
     }
@@ -251,7 +265,10 @@ impl LocalStates {
         let mut store = self.0.lock();
         let Store { order, place, index, creations, .. } = &mut *store;
         let accepted = order.save(&name, id).inspect(|()| match &state {
-            Some(state) => index.insert(&name, due_of(&state.0)),
+            Some(state) => {
+                index.insert(&name, due_of(&state.0));
+                index.set_placeholder(&name, is_placeholder(&state.0));
+            }
             None => {
                 index.remove(&name);
                 creations.set(&name, None);
@@ -323,6 +340,10 @@ impl LocalStates {
 
     pub(super) fn contains(&self, name: &str) -> bool {
         self.0.lock().contains(name)
+    }
+
+    pub(super) fn has_placeholder(&self, name: &str) -> bool {
+        self.0.lock().index.has_placeholder(name)
     }
 
     /// Returns at least the first `most` stored names from `start` on. They are not sorted, and may repeat.

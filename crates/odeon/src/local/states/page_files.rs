@@ -5,7 +5,7 @@
 use super::{
     file::{StateFile, begin_sync, path_of},
     folder::{refusal, remove, sync_folder},
-    group_commit::StateReader,
+    group_commit::{GroupCommit, StateReader},
 };
 use odeon_cluster::table::Pages;
 use odeon_protocol::{
@@ -48,8 +48,8 @@ impl PageFolders {
     }
 
     /// Removes the tables that an actor's committed state does not name. The next save tries again if that fails.
-    pub(super) fn sweep(&mut self, folder: &Path, owner: &str, state: Option<&StateFile>) -> io::Result<()> {
-        let tables = path_of(folder, owner).with_extension(TABLES);
+    pub(super) fn sweep(&mut self, group: &GroupCommit, owner: &Arc<str>, state: Option<&StateFile>) -> io::Result<()> {
+        let tables = path_of(&group.states.folder, owner).with_extension(TABLES);
         if !self.0.contains(&tables) {
             return Ok(());
         }
@@ -57,6 +57,7 @@ impl PageFolders {
         for entry in fs::read_dir(&tables)? {
             let entry = entry?;
             if entry.file_type()?.is_dir() && !live.iter().any(|id| entry.file_name() == *id.to_string()) {
+                group.write_file(owner)?;
                 fs::remove_dir_all(entry.path())?;
             }
         }

@@ -2,7 +2,8 @@
 
 use super::{
     creations::{Creations, StoredCreation},
-    file::{CREATION, FileError, STATE, StateFile, name_of},
+    expected,
+    file::{CREATION, FileError, STATE, StateFile, name_of, path_of},
     group_commit::StateReader,
     page_files::{PageFolders, TABLES},
 };
@@ -34,8 +35,17 @@ impl Scan {
     /// Verifies the files one at a time, and calls `found` for each intact state. The states of the journal come last.
     pub(super) fn of(states: &StateReader, mut found: impl FnMut(&StateFile)) -> io::Result<Self> {
         let mut scan = Self::default();
+        let journaled = states.all_journaled();
+        let marked = expected::all(&states.folder)?;
+        let mut paths = marked.clone();
+        for file in &journaled {
+            // If such a file was removed, the next checkpoint writes it again.
+            paths.remove(&path_of(&states.folder, &file.name));
+        }
         for entry in fs::read_dir(&states.folder)? {
-            let path = entry?.path();
+            paths.insert(entry?.path());
+        }
+        for path in paths {
             let read = match path.extension().and_then(|extension| extension.to_str()) {
                 Some(STATE) => scan.read_state(&path).map(|file| found(&file)),
                 Some(CREATION) => scan.read_creation(&path),
@@ -43,14 +53,17 @@ impl Scan {
                     scan.tables.0.insert(path);
                     continue;
                 }
-                _ => Ok(()),
+                _ => continue,
             };
+            if read.is_ok() && !marked.contains(&path) {
+                expected::add(&path);
+            }
             if let Err(error) = read {
                 tracing::error!(file = %path.display(), %error, "a file in the state folder cannot be used");
                 scan.first_error.get_or_insert_with(|| error.at(&path));
             }
         }
-        for file in states.all_journaled() {
+        for file in journaled {
             scan.latest_epoch = scan.latest_epoch.max(file.id.epoch);
             found(&file);
         }

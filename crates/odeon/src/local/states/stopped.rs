@@ -12,7 +12,7 @@ use odeon_cluster::table::Pages;
 use odeon_protocol::{
     Direct,
     directory::Declaration,
-    workflow::{UnixMillis, due_of},
+    workflow::{UnixMillis, due_of, is_placeholder},
 };
 use std::{
     collections::BTreeMap,
@@ -65,8 +65,9 @@ impl StoppedFolder {
     /// Fails if a program is using the folder, a file cannot be used, or the type of an actor is unknown.
     pub fn open(path: &Path) -> Result<Self> {
         let mut due_times = BTreeMap::new();
+        let work_of = |state: &[u8]| due_of(state).filter(|_| !is_placeholder(state));
         let (folder, scan) =
-            StateFolder::open(path, |file| _ = due_times.insert(file.name.clone(), due_of(&file.state.0)))?;
+            StateFolder::open(path, |file| _ = due_times.insert(file.name.clone(), work_of(&file.state.0)))?;
         let states = folder.states.clone();
         let mut stopped = Self { folder: Some(folder), actors: Vec::new() };
         if let Some(refusal) = scan.first_error {

@@ -10,6 +10,10 @@ struct Deposit(u64);
 struct Unknown;
 #[message]
 struct Charge(String);
+#[message(reply = u64)]
+struct Balance;
+#[message]
+struct Panic;
 
 #[data]
 #[derive(Default)]
@@ -42,6 +46,16 @@ impl Account {
         ctx.deliver(&ctx.named::<Self>(other), Withdraw(2));
     }
 
+    fn balance(&self, _: Balance) -> u64 {
+        self.balance
+    }
+
+    fn panic(&mut self, _: Panic, ctx: &mut Context<Self>) {
+        self.balance += 1;
+        ctx.named::<Self>("witness").try_tell(Deposit(1)).unwrap();
+        panic!("on purpose");
+    }
+
     fn returned(&mut self, _: Returned) {
         self.returned += 1;
     }
@@ -59,10 +73,67 @@ async fn a_first_message_that_fails_leaves_no_actor() {
     system.named::<Account>("changed").ask(Withdraw(1)).await.unwrap_err();
     system.named::<Account>("told").tell(Withdraw(2)).await.unwrap();
     system.recipient(Address::named("first.account/refused", true)).ask(Unknown).await.unwrap_err();
+    system.named::<Account>("keyed").ask(Withdraw(1)).idempotency_key("k").await.unwrap_err();
+    system.named::<Account>("panicked").ask(Panic).await.unwrap_err();
+    system.named::<Account>("panicked with key").ask(Panic).idempotency_key("k").await.unwrap_err();
     system.named::<Account>("sender").ask(Charge("receiver".into())).await.unwrap();
     assert_eq!(keys(&system).await, ["sender"]);
-    let missing = system.existing::<Account>("changed").ask(Deposit(1)).await;
-    assert!(matches!(missing, Err(Error::NoSuchActor(_))), "{missing:?}");
+    for key in ["changed", "keyed", "panicked"] {
+        let missing = system.existing::<Account>(key).ask(Deposit(1)).await;
+        assert!(matches!(missing, Err(Error::NoSuchActor(_))), "{key}: {missing:?}");
+    }
+    let mut states = system.states::<Account>();
+    assert_eq!(states.next().await.unwrap().unwrap().0, "sender");
+    assert!(states.next().await.unwrap().is_none());
+}
+
+#[tokio::test]
+async fn the_key_of_a_failed_first_message_stays_when_the_actor_is_created() {
+    let system = TestSystem::new();
+    let accounts = ["changed", "read", "woken"].map(|key| system.named::<Account>(key));
+    let withdraw = async |account: &ActorRef<Account>| account.ask(Withdraw(2)).idempotency_key("k").await;
+    for account in &accounts {
+        withdraw(account).await.unwrap_err();
+        withdraw(account).await.unwrap_err();
+    }
+    assert!(keys(&system).await.is_empty());
+    accounts[0].ask(Deposit(0)).await.unwrap();
+    accounts[1].ask(Balance).await.unwrap();
+    system.wake(&accounts[2]).await.unwrap();
+    for account in &accounts {
+        system.crash(account).await;
+    }
+    assert_eq!(keys(&system).await, ["changed", "read", "woken"]);
+    for account in &accounts {
+        account.ask(Deposit(5)).await.unwrap();
+        assert!(withdraw(account).await.unwrap_err().to_string().contains("too little"));
+    }
+}
+
+#[tokio::test]
+async fn the_key_of_a_failed_first_message_is_removed_when_it_ends() {
+    let system = TestSystem::new();
+    let accounts = ["early", "late"].map(|key| system.named::<Account>(key));
+    for account in &accounts {
+        account.ask(Withdraw(2)).idempotency_key("k").await.unwrap_err();
+    }
+    system.advance(Duration::from_secs(23 * 3600)).await;
+    assert!(system.delete(&accounts[0]).await.unwrap(), "its key is stored");
+    assert!(keys(&system).await.is_empty());
+    assert!(!system.delete(&accounts[1]).await.unwrap(), "nothing is stored");
+}
+
+#[tokio::test]
+async fn the_key_of_a_failed_first_message_outlives_its_program_without_an_actor() {
+    let folder = tempfile::tempdir().unwrap();
+    for amount in [2, 0] {
+        let system = System::local().keep_states_in(folder.path()).unwrap();
+        assert!(system.keys::<Account>().all().await.unwrap().is_empty());
+        // The second message would succeed if its key were new.
+        system.named::<Account>("a").ask(Withdraw(amount)).idempotency_key("k").await.unwrap_err();
+        assert!(system.keys::<Account>().all().await.unwrap().is_empty());
+        system.stop().await;
+    }
 }
 
 #[tokio::test]

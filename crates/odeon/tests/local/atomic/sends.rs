@@ -2,9 +2,10 @@
 
 use odeon::{Reason, prelude::*, testing::TestSystem};
 use odeon_protocol::limits::{HANDLER_SENDS_BYTES_MAX, SEND_QUEUE_ITEMS};
-use tokio::time::timeout;
+use tokio::{sync::Semaphore, time::timeout};
 
 const LONG: Duration = Duration::from_secs(60);
+static PAUSE: Semaphore = Semaphore::const_new(0);
 
 #[message]
 struct Number(usize);
@@ -14,6 +15,11 @@ struct Numbers;
 struct Bulk(String);
 #[message]
 struct Echo(Recipient<Number>);
+/// Keeps the sink busy until [`PAUSE`] has a permit.
+#[message]
+struct Pause;
+#[message]
+struct Panic;
 
 #[derive(Default)]
 struct Sink(Vec<usize>);
@@ -29,6 +35,10 @@ impl Sink {
     }
 
     fn bulk(&self, _: Bulk) {}
+
+    async fn pause(&self, _: Pause) {
+        PAUSE.acquire().await.unwrap().forget();
+    }
 
     fn echo(&self, Echo(to): Echo) -> odeon::Result {
         Ok(to.try_tell(Number(7))?)
@@ -52,6 +62,17 @@ struct TellAndStop(ActorRef<Sink>);
 /// Sends this many messages to the actor with that key.
 #[message]
 struct Burst(String, usize);
+/// Sends this many numbers to the sink.
+#[message]
+struct Fill(usize);
+/// Begins this many games with the actor `b`, in each of which a ball returns three times.
+#[message]
+struct Serve(usize);
+#[message]
+struct Ball {
+    from: String,
+    returns: u8,
+}
 
 #[data]
 #[derive(Default)]
@@ -104,6 +125,29 @@ impl Source {
     fn burst(&mut self, Burst(to, count): Burst, ctx: &mut Context<Self>) {
         let to = ctx.named::<Self>(to);
         (0..count).for_each(|number| to.try_tell(Number(number)).unwrap());
+    }
+
+    fn fill(&mut self, Fill(count): Fill, ctx: &mut Context<Self>) {
+        let sink = ctx.named::<Sink>("a");
+        (0..count).for_each(|number| sink.try_tell(Number(number)).unwrap());
+    }
+
+    fn panic(&mut self, _: Panic) {
+        panic!("on purpose");
+    }
+
+    fn serve(&mut self, Serve(count): Serve, ctx: &mut Context<Self>) -> odeon::Result {
+        let to = ctx.named::<Self>("b");
+        Ok((0..count).try_for_each(|_| to.try_tell(Ball { from: "a".into(), returns: 3 }))?)
+    }
+
+    fn ball(&mut self, Ball { from, returns }: Ball, ctx: &mut Context<Self>) -> odeon::Result {
+        let Some(returns) = returns.checked_sub(1) else {
+            self.received += 1;
+            return Ok(());
+        };
+        let me = if from == "a" { "b" } else { "a" };
+        Ok(ctx.named::<Self>(from).try_tell(Ball { from: me.into(), returns })?)
     }
 
     fn number(&mut self, _: Number) {
@@ -178,6 +222,37 @@ async fn two_actors_that_fill_each_others_mailboxes_both_continue() {
     actors[1].tell(Burst("a".into(), count)).await.unwrap();
     for actor in &actors {
         until_it_has(actor, &[count]).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_large_fan_out_whose_receiver_tells_back_loses_nothing() {
+    let system = TestSystem::new();
+    let count = 3 * SEND_QUEUE_ITEMS;
+    let server = system.named::<Source>("a");
+    server.ask(Serve(count)).await.unwrap();
+    until_it_has(&server, &[count]).await;
+    assert_eq!(system.stats().dead_letters, 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_actor_that_ends_leaves_its_tells_with_a_receiver_that_is_busy() {
+    for ending in ["stop", "panic", "delete"] {
+        let system = TestSystem::new();
+        let source = system.named::<Source>("a");
+        let sink = system.named::<Sink>("a");
+        sink.ask(Numbers).await.unwrap();
+        sink.tell(Pause).await.unwrap();
+        source.ask(Fill(3000)).await.unwrap();
+        let exit = system.watch(&source);
+        match ending {
+            "stop" => source.stop(),
+            "panic" => _ = source.ask(Panic).await.unwrap_err(),
+            _ => assert!(system.delete(&source).await.unwrap()),
+        }
+        timeout(LONG, exit).await.unwrap();
+        PAUSE.add_permits(1);
+        assert!(sink.ask(Numbers).await.unwrap() == Vec::from_iter(0..3000), "{ending}");
     }
 }
 

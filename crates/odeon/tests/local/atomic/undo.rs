@@ -197,6 +197,23 @@ async fn a_message_whose_state_cannot_be_saved_fails_and_is_undone() {
 }
 
 #[tokio::test]
+async fn a_first_message_whose_state_cannot_be_saved_leaves_no_actor_and_no_key() {
+    async fn check<A: Handler<Grow>>() {
+        let system = TestSystem::new();
+        let bank = system.named::<A>("a");
+        assert_eq!(bank.ask(Grow).await.unwrap_err().reason(), Reason::TooBig);
+        for _ in 0..2 {
+            assert_eq!(bank.ask(Grow).idempotency_key("k").await.unwrap_err().reason(), Reason::TooBig);
+        }
+        system.settle().await;
+        assert!(system.keys::<A>().all().await.unwrap().is_empty());
+    }
+    check::<Plain>().await;
+    check::<Explicit>().await;
+    check::<Keeping>().await;
+}
+
+#[tokio::test]
 async fn an_actor_with_within_that_is_too_large_takes_only_a_change_that_shrinks_it() {
     let system = TestSystem::new();
     let bank = system.named::<Lazy>("a");

@@ -16,7 +16,8 @@ fn open(folder: &Path) -> (System, ActorRef<Log>, PathBuf) {
 
 #[tokio::test]
 async fn rows_survive_a_restart_until_a_clear_or_a_deletion_removes_their_files() {
-    let (folder, system) = (tempdir().unwrap(), System::local().in_memory());
+    let folder = tempdir().unwrap();
+    let system = System::local().in_memory();
     fill(&system.named("a")).await;
     let system = system.keep_states_in(folder.path()).unwrap();
     fill(&system.named("a")).await;

@@ -56,6 +56,17 @@ impl Map {
     }
 }
 
+#[data]
+#[derive(Default)]
+struct Bare {}
+
+#[actor("tables.versions", durable = "always")]
+impl Bare {
+    fn set(&mut self, _: Set) -> u64 {
+        0
+    }
+}
+
 impl From<Map> for Converted {
     fn from(old: Map) -> Self {
         Self { rows: old.counts.into_iter().map(|(key, count)| (key, Count { count })).collect() }
@@ -81,11 +92,9 @@ async fn old_rows_are_converted_and_a_build_that_would_reset_them_is_refused() {
     assert_eq!(run::<First>(folder.path(), 0, 40_000).await.unwrap(), 40_000);
     assert_eq!(run::<Renamed>(folder.path(), 40_000, 40_010).await.unwrap(), 40_010);
     // The state has the new name by now, and only the rows show that `was` is still needed.
-    assert_fails(
-        run::<WithoutWas>(folder.path(), 0, 0).await,
-        "in the older rows of a table, field `cents` is removed",
-    );
-    assert_eq!(run::<Map>(folder.path(), 0, 1).await.unwrap(), 1, "a version without the table carries it");
+    assert_fails(run::<WithoutWas>(folder.path(), 0, 0).await, "in an older stored value, field `cents` is removed");
+    assert_fails(run::<Map>(folder.path(), 0, 1).await, "field `rows` is removed and `counts` is added");
+    assert_eq!(run::<Bare>(folder.path(), 0, 1).await.unwrap(), 0, "a version without the table carries it");
     assert_eq!(run::<First>(folder.path(), 0, 0).await.unwrap(), 40_010);
 }
 

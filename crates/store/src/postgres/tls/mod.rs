@@ -15,7 +15,7 @@ use rustls::{
     sign::SingleCertAndKey,
     version::{TLS12, TLS13},
 };
-use std::{ops::RangeInclusive, path::PathBuf, sync::Arc};
+use std::{net::IpAddr, ops::RangeInclusive, path::PathBuf, sync::Arc};
 use verifier::{Trust, Verifier};
 
 /// The values of `sslmode`, from the weakest to the strongest.
@@ -51,7 +51,8 @@ enum Roots {
 
 #[derive(PartialEq, Eq)]
 pub(super) struct TlsSettings {
-    pub(super) mode: SslMode,
+    /// `None` if the address decides.
+    mode: Option<SslMode>,
     /// Whether the handshake starts without first asking the server if it supports TLS.
     pub(super) is_direct: bool,
     roots: Roots,
@@ -74,11 +75,11 @@ impl TlsSettings {
             (Some(mode), Roots::System) if mode < SslMode::Require => {
                 return Err(UrlError::SystemRootsUnverified);
             }
-            (_, Roots::System) => SslMode::VerifyFull,
-            (mode, _) => mode.unwrap_or(SslMode::Prefer),
+            (_, Roots::System) => Some(SslMode::VerifyFull),
+            (mode, _) => mode,
         };
         let is_direct = parameters.choice("sslnegotiation", &[("postgres", false), ("direct", true)])? == Some(true);
-        if is_direct && mode < SslMode::Require {
+        if is_direct && mode < Some(SslMode::Require) {
             return Err(UrlError::DirectWithoutTls);
         }
         let oldest = parameters.choice("ssl_min_protocol_version", &MINOR_VERSIONS)?.unwrap_or(2);
@@ -104,10 +105,16 @@ impl TlsSettings {
         })
     }
 
+    /// Returns the mode for a server at this address. By default, a password leaves the machine only over verified TLS.
+    pub(super) fn mode(&self, address: IpAddr) -> SslMode {
+        self.mode.unwrap_or(if address.to_canonical().is_loopback() { SslMode::Prefer } else { SslMode::VerifyFull })
+    }
+
     /// Reads the certificate files, and returns the configuration for a connection to `host`.
-    pub(super) fn client_config(&self, host: &str) -> Result<ClientConfig, TlsSetupError> {
+    pub(super) fn client_config(&self, host: &str, mode: SslMode) -> Result<ClientConfig, TlsSetupError> {
         let provider = Arc::new(ring::default_provider());
-        let verifier = Verifier { trust: self.trust(host)?, algorithms: provider.signature_verification_algorithms };
+        let verifier =
+            Verifier { trust: self.trust(host, mode)?, algorithms: provider.signature_verification_algorithms };
         let versions: Vec<&'static SupportedProtocolVersion> = [(2, &TLS12), (3, &TLS13)]
             .into_iter()
             .filter_map(|(minor, version)| self.minor_versions.contains(&minor).then_some(version))
@@ -131,27 +138,18 @@ impl TlsSettings {
     }
 
     /// Returns `None` if any certificate is accepted. Like libpq, every mode checks the chain if the root file exists.
-    fn trust(&self, host: &str) -> Result<Option<Trust>, TlsSetupError> {
+    fn trust(&self, host: &str, mode: SslMode) -> Result<Option<Trust>, TlsSetupError> {
         let (roots, checks_name) = match &self.roots {
             Roots::File(file) | Roots::Default(Some(file)) if file.exists() => {
-                (files::certificates("sslrootcert", file)?, self.mode == SslMode::VerifyFull)
+                (files::certificates("sslrootcert", file)?, mode == SslMode::VerifyFull)
             }
-            _ if self.mode < SslMode::VerifyCa => return Ok(None),
+            // libpq would silently stop verifying in the weaker modes.
             Roots::File(file) => return Err(TlsSetupError::NoRoots(file.clone())),
+            _ if mode < SslMode::VerifyCa => return Ok(None),
             // Anyone can get a certificate from a public authority, so the chain alone would prove nothing.
             Roots::System | Roots::Default(_) => (rustls_native_certs::load_native_certs().certs, true),
         };
         let revocations = files::revocations(self.revocation_file.as_deref(), self.revocation_directory.as_deref())?;
         Ok(Some(Trust { roots, revocations, host: checks_name.then(|| host.to_owned()) }))
-    }
-
-    /// Logs a warning if a missing `sslrootcert` file turns verification off. libpq does that silently.
-    pub(super) fn warn_of_missing_roots(&self) {
-        if let Roots::File(file) = &self.roots
-            && (SslMode::Allow..=SslMode::Require).contains(&self.mode)
-            && !file.exists()
-        {
-            tracing::warn!(file = %file.display(), "sslrootcert does not exist, so the Postgres server is not verified");
-        }
     }
 }

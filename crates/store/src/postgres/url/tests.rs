@@ -19,9 +19,21 @@ fn a_url_is_read_as_libpq_does_and_shown_without_its_password() {
     let url = parse(text, &[]).unwrap();
     assert_eq!(format!("{url:?}"), "postgres://one:6543/states");
     assert_eq!(summary(text, &[]), "ann s@cret one:6543,two:5432 states");
-    assert_eq!(url.settings.tls.mode, SslMode::VerifyFull);
+    assert_eq!(url.settings.tls.mode([127, 0, 0, 1].into()), SslMode::VerifyFull);
     for wrong in ["mysql://db", "postgres://", "postgres://db:port/x", "postgres://db?sslmode=maybe"] {
         assert!(parse(wrong, &[]).is_err(), "{wrong}");
+    }
+}
+
+#[test]
+fn a_server_on_another_machine_needs_verified_tls_unless_sslmode_is_set() {
+    let mode = |url, address: &str| parse(url, &[]).unwrap().settings.tls.mode(address.parse().unwrap());
+    for loopback in ["127.0.0.1", "127.1.2.3", "::1", "::ffff:127.0.0.1"] {
+        assert_eq!(mode("postgres://me@db/app", loopback), SslMode::Prefer);
+    }
+    for remote in ["10.0.0.1", "2001:db8::1", "::ffff:10.0.0.1"] {
+        assert_eq!(mode("postgres://me@localhost/app", remote), SslMode::VerifyFull);
+        assert_eq!(mode("postgres://me@db/app?sslmode=disable", remote), SslMode::Disable);
     }
 }
 

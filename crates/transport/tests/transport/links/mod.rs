@@ -369,7 +369,7 @@ async fn stale_socket_is_replaced_and_a_live_one_is_not() {
     drop(unix::listen(&path).unwrap());
     assert!(path.metadata().unwrap().file_type().is_socket());
     let listener = unix::listen(&path).unwrap();
-    assert_eq!(path.metadata().unwrap().permissions().mode() & 0o777, 0o660);
+    assert_eq!(path.metadata().unwrap().permissions().mode() & 0o777, 0o600);
     assert_eq!(unix::listen(&path).unwrap_err().kind(), ErrorKind::AddrInUse);
     // The second `listen` connected to check the socket, so ours is the second connection.
     let _ours = unix::connect(&path).await.unwrap();

@@ -91,7 +91,7 @@ async fn reassigned_address_is_reported() {
 #[tokio::test]
 async fn an_expired_certificate_is_refused_at_both_ends() {
     let authority = authority(7);
-    let long_ago = SystemTime::now() - Duration::from_secs(3 * 24 * 3600);
+    let long_ago = SystemTime::now() - odeon_transport::tls::LEAF_LIFE - Duration::from_secs(60);
     let old = Agent::with(identity(&authority, &NodeKey::create().unwrap(), long_ago), 1, None);
     let fresh = Agent::start(&authority);
     let error = soon(fresh.endpoint.dial(old.address, old.node(), ConnectionPurpose::Control)).await.unwrap_err();

@@ -82,7 +82,10 @@ fn run(seed: u64) -> Result<Verdict, String> {
     let values: Vec<_> = (0..VALUES).map(|_| Value::random(&old, &mut random)).collect();
     let context = |why: String| format!("seed {seed}: {edit:?}: {why}\nold: {old:?}\nnew: {new:?}");
     let Some((plan, loaded)) = deploy(&old, &new, &values).map_err(context)? else {
-        return if edit.is_always_safe() {
+        // A field within another one cannot be carried.
+        let is_nested = |why: String| why.contains("its stored values would be lost");
+        let refusal = plan(&old, &new, &[save(&old, &values[0])]).refusal(&RolloutTerms::default(), false);
+        return if edit.is_always_safe() && !(matches!(edit, Edit::Remove(_)) && refusal.is_some_and(is_nested)) {
             Err(context("a safe edit is refused".into()))
         } else {
             Ok(Verdict::Refused)
@@ -93,7 +96,8 @@ fn run(seed: u64) -> Result<Verdict, String> {
         return if is_listed { Ok(Verdict::LossListed) } else { Err(context(format!("it is not in {plan:?}"))) };
     }
     let Some((_, back)) = deploy(&new, &old, &loaded).map_err(context)? else {
-        if plan.items().any(|item| item.text.contains("even with its present value")) {
+        let announcements = ["even with its present value", "A rollback would drop its values"];
+        if plan.items().any(|item| announcements.iter().any(|words| item.text.contains(words))) {
             return Ok(Verdict::LossListed);
         }
         return Err(context("the rollback is refused although no value has changed".into()));

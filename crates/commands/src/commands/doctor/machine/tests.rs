@@ -46,6 +46,7 @@ fn data_directories() {
         &["512 MiB free"],
     );
     good(&data_directory(&DiskReport { free_bytes: 5 << 30, ..well.clone() }), "5.0 GiB free");
+    assert_problem(&data_directory(&DiskReport { is_in_memory: true, ..well.clone() }), &["a reboot erases", "--data"]);
     let exposed = DiskReport { exposed: vec!["identity.json".into(), "directory.redb".into()], ..well.clone() };
     assert_problem(&data_directory(&exposed), &["identity.json and directory.redb", "chmod 700 /data"]);
     let failed = DiskReport { failed: Some("Permission denied".into()), ..well };

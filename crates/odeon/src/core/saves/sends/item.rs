@@ -34,18 +34,20 @@ pub(super) enum Item {
 
 impl Item {
     /// Returns the item if it has to wait. The waker, if there is one, is woken when another attempt may succeed.
-    pub(super) fn send(self, head: &Head, waiting: Option<WaitKey<'_>>) -> Result<(), Self> {
+    pub(super) fn send(self, head: &Head, is_leaving: bool, waiting: Option<WaitKey<'_>>) -> Result<(), Self> {
         match self {
-            Self::Message { to, envelope, is_forwarded } => match to.push(envelope, is_forwarded, waiting) {
-                Ok(()) => {}
-                Err(SendRefusal::Full(envelope, _)) if is_forwarded && head.system.gate.is_open() => {
-                    head.system.give_back(to.address(), envelope, &Error::Full(to.to_string()));
+            Self::Message { to, envelope, is_forwarded } => {
+                match to.push(envelope, is_forwarded || is_leaving, waiting) {
+                    Ok(()) => {}
+                    Err(SendRefusal::Full(envelope, _)) if is_forwarded && head.system.gate.is_open() => {
+                        head.system.give_back(to.address(), envelope, &Error::Full(to.to_string()));
+                    }
+                    Err(SendRefusal::Full(envelope, _) | SendRefusal::Refused(Error::Fenced { .. }, envelope)) => {
+                        return Err(Self::Message { to, envelope, is_forwarded });
+                    }
+                    Err(SendRefusal::Refused(error, envelope)) => head.system.give_back(to.address(), envelope, &error),
                 }
-                Err(SendRefusal::Full(envelope, _) | SendRefusal::Refused(Error::Fenced { .. }, envelope)) => {
-                    return Err(Self::Message { to, envelope, is_forwarded });
-                }
-                Err(SendRefusal::Refused(error, envelope)) => head.system.give_back(to.address(), envelope, &error),
-            },
+            }
             Self::Publication(publication) => match publication.send() {
                 Err(Error::Full(_) | Error::Fenced { .. }) => {
                     if let Some((_, waker)) = waiting {

@@ -7,15 +7,18 @@
 //! - **SN-2.** The items of a handler that is undone or interrupted never leave.
 //! - **SN-3.** A handler cannot wait for its own commit. If it asks, or waits for an inbox, a watch or a topic, its items leave after the
 //!   commit of the earlier handlers. The ask follows them.
-//! - **SN-4.** An actor takes no message while its queue is full. If the queue has stalled, the actor continues and its sends fail, because
-//!   the receiver may be waiting for this actor in turn.
+//! - **SN-4.** An actor takes no message while its queue is full. The receiver may be waiting for this actor in turn. So the items of the
+//!   largest handler do not count, and neither do those that were there when the queue stalled. If a stalled queue fills up again, the
+//!   actor continues and its sends fail.
 //! - **SN-5.** Unless an actor is killed, its parent and its watchers learn of its exit after its queue has emptied or stalled.
+//! - **SN-6.** Once an actor has begun to end, its items exceed the capacity of their receivers, as forwarded messages do. A slow receiver
+//!   would otherwise delay the end, or lose the rest of the queue.
 
 mod item;
 mod queue;
 mod sender;
 
-pub(crate) use sender::{AskTurn, SenderRole, end, publish, push, release_for_wait, stop_self};
+pub(crate) use sender::{AskTurn, SenderRole, end, publish, push_held, release_for_wait, stop_self};
 
 use super::{
     ActorSaves, Locked, SAVE_DUE, SavesState,
@@ -44,7 +47,7 @@ use std::{
     sync::{Arc, atomic::Ordering},
     task::{Poll, Waker},
 };
-use tokio::task::AbortHandle;
+use tokio::{sync::Notify, task::AbortHandle};
 
 /// The queue of one actor. It is created for the first item or ask that has to wait.
 #[derive(Default)]
@@ -54,6 +57,8 @@ pub(super) struct Sends {
     waiters: Vec<Waker>,
     /// The task that empties the queue while its first item waits for room.
     waiting_task: Option<AbortHandle>,
+    /// Makes that task try again, because the items no longer need room (SN-6).
+    hurry: Arc<Notify>,
     /// How many items have left.
     sent: u64,
     /// Whether no item has left for [`TELL_WAIT`], although one was ready.
@@ -123,6 +128,16 @@ impl ActorSaves {
         had_items
     }
 
+    /// Records that the actor begins to end (SN-6).
+    pub(crate) fn hurry_sends(&self) {
+        let mut state = self.lock();
+        let was_leaving = mem::replace(&mut state.is_leaving, true);
+        if let Some(sends) = state.sends.as_mut().filter(|_| !was_leaving) {
+            sends.is_stalled = false;
+            sends.hurry.notify_one();
+        }
+    }
+
     /// Returns whether some item has not left yet.
     pub(crate) fn has_sends(&self) -> bool {
         self.lock().has_sends()
@@ -161,10 +176,11 @@ impl ActorSaves {
             }
             budget -= 1;
             let Some((entry, error)) = state.take_decided_send() else { break Poll::Ready(()) };
+            let is_leaving = state.is_leaving;
             drop(state);
             let waiting = waiting.as_mut().map(|(key, waker)| (&mut **key, *waker));
             let kept = guarded(head, || match error {
-                None => entry.try_send(|item| item.send(head, waiting)).err(),
+                None => entry.try_send(|item| item.send(head, is_leaving, waiting)).err(),
                 Some(error) => {
                     entry.item.discard(&error);
                     None
@@ -251,6 +267,7 @@ fn guarded<T: Default>(head: &Head, code: impl FnOnce() -> T) -> T {
 async fn wait_for_room(cell: Arc<dyn AnyCell>) {
     let head = cell.head();
     let Some(saves) = &head.saves else { return };
+    let hurry = saves.lock().sends.get_or_insert_default().hurry.clone();
     let mut key = None;
     loop {
         let sent_before = saves.lock().sends.get_or_insert_default().sent;
@@ -258,11 +275,15 @@ async fn wait_for_room(cell: Arc<dyn AnyCell>) {
         tokio::select! {
             biased;
             () = emptied => return,
+            () = hurry.notified() => continue,
             () = head.system.timers.sleep(TELL_WAIT), if !head.system.timers.is_stopped() => {}
         }
         let mut state = saves.lock();
         let sends = state.sends.get_or_insert_default();
-        sends.is_stalled = sends.sent == sent_before;
+        let was_stalled = mem::replace(&mut sends.is_stalled, sends.sent == sent_before);
+        if sends.is_stalled && !was_stalled {
+            sends.queue.make_room();
+        }
         saves.wake_waiters(state, head);
     }
 }

@@ -18,6 +18,14 @@ pub(super) struct SendQueue<T> {
     open_bytes: usize,
     /// The entry that was taken, and is being sent outside the lock.
     sending: Option<u64>,
+    /// Raises the limits until the queue is empty again.
+    extra_room: Size,
+}
+
+#[derive(Clone, Copy, Default)]
+struct Size {
+    items: usize,
+    bytes: usize,
 }
 
 pub(super) struct Entry<T> {
@@ -34,7 +42,14 @@ pub(super) struct Ticket(u64);
 
 impl<T> Default for SendQueue<T> {
     fn default() -> Self {
-        Self { entries: VecDeque::new(), next_id: 0, bytes: 0, open_bytes: 0, sending: None }
+        Self {
+            entries: VecDeque::new(),
+            next_id: 0,
+            bytes: 0,
+            open_bytes: 0,
+            sending: None,
+            extra_room: Size::default(),
+        }
     }
 }
 
@@ -45,7 +60,18 @@ impl<T> SendQueue<T> {
     }
 
     pub(super) fn is_full(&self) -> bool {
-        self.entries.len() >= SEND_QUEUE_ITEMS || self.bytes >= SEND_QUEUE_BYTES
+        self.entries.len() >= SEND_QUEUE_ITEMS + self.extra_room.items
+            || self.bytes >= SEND_QUEUE_BYTES + self.extra_room.bytes
+    }
+
+    /// Stops counting the present entries toward the limits, up to the size that one handler may send.
+    pub(super) fn make_room(&mut self) {
+        self.add_room(Size { items: self.entries.len(), bytes: self.bytes });
+    }
+
+    fn add_room(&mut self, Size { items, bytes }: Size) {
+        self.extra_room.items = self.extra_room.items.max(items);
+        self.extra_room.bytes = self.extra_room.bytes.max(bytes).min(HANDLER_SENDS_BYTES_MAX);
     }
 
     /// Returns whether the running handler may add an item of this size.
@@ -64,15 +90,18 @@ impl<T> SendQueue<T> {
         self.next_id += 1;
     }
 
-    /// Lets the open items leave once `version` is committed.
+    /// Lets the open items leave once `version` is committed. The largest such group does not count toward the limits.
     pub(super) fn seal(&mut self, version: Version) {
+        let mut sealed = Size { items: 0, bytes: self.open_bytes };
         for entry in self.entries.iter_mut().rev().filter(|entry| entry.needs.is_none()) {
             entry.needs = Some(version);
+            sealed.items += 1;
             self.open_bytes -= entry.bytes;
             if self.open_bytes == 0 {
                 break;
             }
         }
+        self.add_room(sealed);
     }
 
     pub(super) const fn has_open(&self) -> bool {
@@ -125,6 +154,7 @@ impl<T> SendQueue<T> {
         self.sending = None;
         if self.entries.is_empty() {
             self.entries.shrink_to(ENTRIES_KEPT);
+            self.extra_room = Size::default();
         }
     }
 
@@ -202,6 +232,42 @@ mod tests {
         queue.put_back(entry);
         assert_eq!(send_committed(&mut queue, 4), "t");
         assert!(queue.has_sent(ticket) && queue.has_open());
+    }
+
+    /// Adds the items of handlers that send one each, until the queue is full. Returns their number.
+    fn fill(queue: &mut SendQueue<char>) -> usize {
+        let before = queue.entries.len();
+        while !queue.is_full() {
+            queue.push('a', 0, None);
+            queue.seal(Version(1));
+        }
+        queue.entries.len() - before
+    }
+
+    #[test]
+    fn one_large_handler_does_not_fill_the_queue() {
+        let mut queue = SendQueue::default();
+        (0..100_000).for_each(|_| queue.push('a', 0, None));
+        queue.seal(Version(1));
+        assert_eq!(fill(&mut queue), SEND_QUEUE_ITEMS);
+        send_committed(&mut queue, 1);
+        assert_eq!(fill(&mut queue), SEND_QUEUE_ITEMS + 1, "the room ends when the queue is empty");
+    }
+
+    #[test]
+    fn the_room_after_stalls_is_bounded() {
+        let mut queue = SendQueue::default();
+        fill(&mut queue);
+        queue.make_room();
+        assert_eq!(fill(&mut queue), SEND_QUEUE_ITEMS);
+        for _ in 0..200 {
+            queue.make_room();
+            fill(&mut queue);
+        }
+        assert_eq!(
+            queue.bytes.div_euclid(ENTRY_BYTES),
+            (SEND_QUEUE_BYTES + HANDLER_SENDS_BYTES_MAX).div_ceil(ENTRY_BYTES)
+        );
     }
 
     #[test]

@@ -65,22 +65,8 @@ fn with_sender<T>(send: impl FnOnce(Sender<'_>) -> T) -> T {
     sent.flatten().expect("a durable actor is running")
 }
 
-/// Does the same as [`RawRef::push`] for a tell or a forwarded message.
-#[inline(always)]
-pub(crate) fn push(
-    to: &RawRef,
-    envelope: Envelope,
-    is_forwarded: bool,
-    waiting: Option<WaitKey<'_>>,
-) -> Result<(), SendRefusal> {
-    if current::holds_sends() {
-        return push_held(to, envelope, is_forwarded, waiting);
-    }
-    to.push(envelope, is_forwarded, waiting)
-}
-
-#[inline(never)]
-fn push_held(
+/// Does the same as [`RawRef::push`] for a tell or a forwarded message. [`current::holds_sends`] must be true.
+pub(crate) fn push_held(
     to: &RawRef,
     envelope: Envelope,
     is_forwarded: bool,

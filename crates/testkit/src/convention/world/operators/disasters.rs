@@ -39,8 +39,10 @@ impl Operator<'_> {
         self.hot_keys = super::SAVERS.collect();
         self.pass(300)?;
         let began = self.world.checks.saved.promises();
-        let backup =
-            self.command(voter, OperatorCommand::Backup { file: file.clone(), force: true, without_states: false })?;
+        let backup = self.command(
+            voter,
+            OperatorCommand::Backup { file: file.clone(), force: true, without_states: false, without_quorum: true },
+        )?;
         if !backup.is_ok_and(|backup| backup["consistent"] == true) {
             return Ok(false);
         }

@@ -1,5 +1,7 @@
 //! The engine on a disk that loses power, fails syncs, fills up and is damaged.
 
+mod damage;
+
 use super::*;
 use odeon_cluster::states::{SaveId, StateBytes, StateSave, StateTable};
 use odeon_sys::medium::SimulatedDisk;
@@ -128,19 +130,19 @@ fn flip(medium: &Medium, offset: u64) {
 }
 
 fn log_of(medium: &Medium) -> Medium {
-    medium.sibling(medium.siblings().iter().find(|name| name.ends_with("-a.log")).unwrap())
+    medium.sibling(medium.siblings().iter().find(|name| name.ends_with("-a.wal")).unwrap())
 }
 
 #[test]
 fn damage_to_any_committed_frame_is_reported_and_the_others_are_kept() {
-    // Frame 0 is the mark, and each of these saves takes one sector.
+    // Frame 0 is the mark, and each of these saves takes one block.
     for (frame, byte) in (1..=3).flat_map(|frame| [3, 17, 25, 40].map(|byte| (frame, byte))) {
         let (disk, medium, mut engine) = create();
         ["a", "b", "c"].iter().for_each(|name| put(&mut engine, name, 1).unwrap());
         crash(&disk, Some(engine), || false);
-        flip(&log_of(&medium), frame * 512 + byte);
+        flip(&log_of(&medium), frame * 4096 + byte);
         let engine = Engine::open(&medium, OWNER).unwrap();
-        assert!(engine.loss().unwrap().contains("1 commits are damaged"), "frame {frame}, byte {byte}");
+        assert_eq!(engine.loss(), Some(LogLoss::Commits(1)), "frame {frame}, byte {byte}");
         assert_eq!((engine.mark().condition, contents(engine.snapshot()).len()), (Condition::Lost, 2));
         crash(&disk, Some(engine), || false);
         assert_eq!(Engine::open(&medium, OWNER).unwrap().mark().condition, Condition::Lost, "the loss is persisted");

@@ -1,0 +1,187 @@
+//! The write-ahead log: two files, of which one takes frames while a checkpoint empties the other.
+//!
+//! ```text
+//! file = frame | frame | … | seal | unused blocks | end mark | end mark
+//! ```
+//!
+//! Each part takes whole blocks, so no write touches a block with a committed frame. The files are filled with zeros ahead of use and then
+//! reused, so that a commit needs no metadata update of the file system.
+//!
+//! Each frame is synced before the next one is written, so only the last one can be torn. After the sync, an empty frame with the next
+//! sequence number follows as a seal. A missing frame is therefore damage, not a torn write, if any later frame or seal exists.
+//!
+//! The end marks are synced before any frame uses the space in front of them, so a file without one was cut.
+
+mod frame;
+mod stored;
+
+pub(super) use stored::{LogLoss, StoredLog};
+
+use frame::{BLOCK_BYTES, Layout};
+use odeon_sys::medium::Medium;
+use redb::StorageBackend;
+use std::io;
+
+/// There are two marks, so that damage to one is not taken for a cut.
+const END_BYTES: u64 = 2 * BLOCK_BYTES;
+/// The space after a frame, for its seal and the end marks.
+const TAIL_BYTES: u64 = BLOCK_BYTES + END_BYTES;
+/// A file grows by its own size, within these limits.
+const GROWTH_BYTES_MIN: u64 = 128 << 10;
+const GROWTH_BYTES_MAX: u64 = 4 << 20;
+/// Kept free for deletions, so that an operator can make room on a full disk.
+const RESERVE_BYTES: u64 = 256 << 10;
+
+/// Which space a frame may use.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Space {
+    Ordinary,
+    Reserve,
+}
+
+/// See the module documentation.
+pub(super) struct WriteAheadLog {
+    files: [LogFile; 2],
+    active: usize,
+    /// Where the next frame goes in the active file.
+    offset: u64,
+    /// The sequence number of the last frame.
+    sequence: u64,
+    id: u64,
+    failure: Option<Failure>,
+}
+
+/// Why the last ordinary frame was not committed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Failure {
+    /// The file could not grow by a frame of this size.
+    NoSpace(u64),
+    /// A frame of this size may be in the file, and has to be overwritten.
+    Write(u64),
+}
+
+struct LogFile {
+    medium: Medium,
+    file: Box<dyn StorageBackend>,
+    /// The length up to which the file has been written and synced.
+    allocated: u64,
+    end_mark: Vec<u8>,
+}
+
+impl LogFile {
+    fn allocate(&mut self, end: u64) -> io::Result<()> {
+        if self.allocated >= end {
+            return Ok(());
+        }
+        let needed = end.next_multiple_of(GROWTH_BYTES_MIN);
+        let wanted = needed.max(self.allocated + self.allocated.clamp(GROWTH_BYTES_MIN, GROWTH_BYTES_MAX));
+        // On a nearly full disk a smaller step may still fit.
+        self.grow(wanted).or_else(|error| if needed < wanted { self.grow(needed) } else { Err(error) })
+    }
+
+    fn grow(&mut self, length: u64) -> io::Result<()> {
+        self.file.set_len(length)?;
+        // Linux may cache a larger write as a single unit. Every later commit to that unit then takes time in proportion to its size,
+        // and is counted as a write of all of it, also against a container's limits.
+        let zeros = [0; BLOCK_BYTES as usize];
+        for offset in (self.allocated..length - END_BYTES).step_by(zeros.len()) {
+            self.file.write(offset, &zeros)?;
+        }
+        self.end_at(length)
+    }
+
+    fn end_at(&mut self, length: u64) -> io::Result<()> {
+        for offset in (length - END_BYTES..length).step_by(self.end_mark.len()) {
+            self.file.write(offset, &self.end_mark)?;
+        }
+        self.file.sync_data()?;
+        self.allocated = length;
+        Ok(())
+    }
+}
+
+impl WriteAheadLog {
+    /// Creates empty files. Earlier ones must have been removed.
+    pub(super) fn create(beside: &Medium, id: u64, sequence: u64) -> io::Result<Self> {
+        let create = |name: &str| -> io::Result<LogFile> {
+            let medium = beside.sibling(name);
+            let mut file = LogFile { file: medium.open_raw()?, medium, allocated: 0, end_mark: frame::end_mark(id) };
+            file.allocate(GROWTH_BYTES_MIN)?;
+            Ok(file)
+        };
+        let [first, second] = Layout::Blocks.names(id);
+        Ok(Self { files: [create(&first)?, create(&second)?], active: 0, offset: 0, sequence, id, failure: None })
+    }
+
+    /// Returns the bytes in the active file.
+    pub(super) const fn len(&self) -> u64 {
+        self.offset
+    }
+
+    pub(super) const fn sequence(&self) -> u64 {
+        self.sequence
+    }
+
+    pub(super) const fn is_out_of_space(&self) -> bool {
+        matches!(self.failure, Some(Failure::NoSpace(_)))
+    }
+
+    /// Writes and syncs a frame.
+    pub(super) fn append(&mut self, payload: &[u8], space: Space) -> io::Result<()> {
+        let log = &mut self.files[self.active];
+        let encoded = frame::encode(self.id, self.sequence + 1, payload);
+        let size = encoded.len() as u64;
+        let end = self.offset + size;
+        let reserve = if space == Space::Reserve { 0 } else { RESERVE_BYTES };
+        if let Err(error) = log.allocate(end + TAIL_BYTES + reserve) {
+            self.failure = self.failure.filter(|old| matches!(old, Failure::Write(_))).or(Some(Failure::NoSpace(size)));
+            return Err(error);
+        }
+        self.failure = Some(Failure::Write(size));
+        log.file.write(self.offset, &encoded)?;
+        log.file.sync_data()?;
+        (self.offset, self.sequence, self.failure) = (end, self.sequence + 1, None);
+        // The frame is committed without its seal, which only helps to detect damage.
+        drop(log.file.write(end, &frame::encode(self.id, self.sequence + 1, &[])));
+        Ok(())
+    }
+
+    /// Grows the active file so that the frame that failed last would fit.
+    pub(super) fn allocate_for_retry(&mut self) -> io::Result<()> {
+        let (Some(Failure::NoSpace(size)) | Some(Failure::Write(size))) = self.failure else { return Ok(()) };
+        self.files[self.active].allocate(self.offset + size + TAIL_BYTES + RESERVE_BYTES)
+    }
+
+    /// Switches to the other file, whose frames a checkpoint must have covered. Returns the last sequence number in the previous file.
+    ///
+    /// It refuses while a failed frame waits to be overwritten, because the log would then have two frames with one number.
+    pub(super) fn rotate(&mut self) -> Option<u64> {
+        if matches!(self.failure, Some(Failure::Write(_))) {
+            return None;
+        }
+        (self.active, self.offset) = (1 - self.active, 0);
+        Some(self.sequence)
+    }
+
+    /// Returns the space of both files to the file system. A checkpoint must have covered all frames.
+    pub(super) fn shrink(&mut self) -> io::Result<()> {
+        for log in &mut self.files {
+            log.end_at(GROWTH_BYTES_MIN)?;
+            log.file.set_len(GROWTH_BYTES_MIN)?;
+        }
+        Ok(())
+    }
+
+    pub(super) fn lacks_a_file(&self) -> bool {
+        self.files.iter().any(|log| log.medium.size().is_none())
+    }
+
+    /// Removes the files that still exist.
+    pub(super) fn discard(&self) {
+        self.files.iter().for_each(|log| _ = log.medium.remove());
+    }
+
+    pub(super) fn remove(self) -> io::Result<()> {
+        self.files.iter().try_for_each(|log| log.medium.remove())
+    }
+}
