@@ -1,6 +1,7 @@
 """A first message that is refused or undone creates no actor under a real agent. This file is also its worker."""
 
 import asyncio
+import os
 import sys
 import time
 
@@ -14,6 +15,10 @@ class Add(odeon.Message[int]):
     by: int
 
 
+class Crash(odeon.Message[None]):
+    after: float
+
+
 class Total(odeon.Actor, name="first.total", durable=True):
     value: int = 0
 
@@ -22,6 +27,10 @@ class Total(odeon.Actor, name="first.total", durable=True):
         if self.value < 0:
             raise ValueError("negative")
         return self.value
+
+    async def crash(self, crash: Crash) -> None:
+        await asyncio.sleep(crash.after)
+        os._exit(9)
 
 
 @pytest.fixture(scope="module")
@@ -73,6 +82,13 @@ async def test_the_message_after_a_failed_first_one_creates_the_actor(cluster):
     assert await asyncio.gather(*map(fail_and_succeed, totals)) == [2] * 50
     for total in totals:
         assert await cluster.system.delete(total)
+
+
+@pytest.mark.parametrize("after", [0, 0.3])
+def test_a_crash_during_the_first_message_leaves_no_name_and_no_state(cluster, after):
+    assert cluster.run("ask", "first.total/crashed", "Crash", f'{{"after": {after}}}').returncode != 0
+    assert cluster.odeon("ask", "first.total/used", "Add", '{"by": 0}', "--timeout=30s") == 1
+    until_only(cluster, ["first.total/used"])
 
 
 if __name__ == "__main__":

@@ -215,6 +215,11 @@ async fn wake(workflows: &Workflows, name: &Arc<str>) -> Result<(), Failure> {
             Some(save) if save.due().is_some() => Err(failure),
             _ => Ok(()),
         },
+        // The placeholder of a new actor is due while its first handler is slow.
+        Err(failure) if failure.reason == Reason::Deadline => match workflows.states.read(name.clone()).await? {
+            Some(save) if save.has_actor() => Err(failure),
+            _ => Ok(()),
+        },
         outcome => outcome,
     }
 }

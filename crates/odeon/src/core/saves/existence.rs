@@ -17,8 +17,10 @@ const HIDDEN: u8 = 2;
 const UNWANTED: u8 = 3;
 /// A handler is running after such messages.
 const TRYING_AGAIN: u8 = 4;
+/// The same as `NEW`, but this instance has saved a placeholder.
+const WAITING: u8 = 5;
 /// This is final.
-const EXISTS: u8 = 5;
+const EXISTS: u8 = 6;
 
 /// Any thread may report a refusal. Only the runner reports the other events.
 pub(crate) struct Existence(AtomicU8);
@@ -31,7 +33,7 @@ impl Existence {
 
     /// Records that the actor has a stored state, or has done something that must stay. Returns whether a placeholder has to be replaced.
     pub(super) fn confirm(&self) -> bool {
-        matches!(self.0.swap(EXISTS, Ordering::Relaxed), HIDDEN | UNWANTED)
+        matches!(self.0.swap(EXISTS, Ordering::Relaxed), WAITING | HIDDEN | UNWANTED)
     }
 
     pub(super) fn load_placeholder(&self) {
@@ -42,11 +44,11 @@ impl Existence {
     #[inline]
     fn begin_handler(&self) -> bool {
         let next = |now| match now {
-            NEW => Some(FIRST),
+            NEW | WAITING => Some(FIRST),
             HIDDEN | UNWANTED => Some(TRYING_AGAIN),
             _ => None,
         };
-        matches!(self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, next), Ok(HIDDEN | UNWANTED))
+        self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, next).is_ok_and(|before| before != NEW)
     }
 
     pub(crate) fn undo_handler(&self) {
@@ -64,7 +66,7 @@ impl Existence {
 
     /// Records that a message has not reached its handler. Returns whether the runner has to learn of that.
     pub(crate) fn refuse_message(&self) -> bool {
-        self.change(NEW, UNWANTED) || self.change(HIDDEN, UNWANTED)
+        [NEW, WAITING, HIDDEN].into_iter().any(|from| self.change(from, UNWANTED))
     }
 
     #[inline]
@@ -72,9 +74,11 @@ impl Existence {
         self.get() == UNWANTED
     }
 
-    /// Returns whether a save stores a placeholder instead of the state.
-    pub(super) fn is_hidden(&self) -> bool {
-        matches!(self.get(), HIDDEN | UNWANTED)
+    /// Returns whether the save that begins stores a placeholder instead of the state. It does so before the first message too, so that a
+    /// crash during that message leaves no actor.
+    pub(super) fn hides_save(&self) -> bool {
+        self.change(NEW, WAITING);
+        matches!(self.get(), WAITING | HIDDEN | UNWANTED)
     }
 
     /// Returns whether the running handler has the first message of this name.
@@ -157,18 +161,21 @@ mod tests {
     fn an_actor_is_unwanted_until_it_has_handled_a_message() {
         for events in ["r", "u", "ru", "pr", "pu"] {
             assert!(after(true, events).is_unwanted(), "{events}");
-            assert!(!after(false, events).is_hidden(), "{events}");
+            assert!(!after(false, events).hides_save(), "{events}");
         }
-        for events in ["", "uh", "hru", "ph"] {
-            assert!(!after(true, events).is_hidden(), "{events}");
+        for events in ["h", "uh", "hru", "ph"] {
+            assert!(!after(true, events).hides_save(), "{events}");
         }
     }
 
     #[test]
-    fn an_instance_that_has_loaded_a_placeholder_waits_for_its_message() {
-        let existence = after(true, "p");
-        assert!(existence.is_hidden() && !existence.is_unwanted());
-        assert!(existence.begin_handler());
-        assert!(!existence.is_in_first_handler());
+    fn an_instance_is_hidden_while_it_waits_for_its_message() {
+        assert!(!after(true, "").begin_handler(), "no placeholder was saved");
+        for events in ["", "p"] {
+            let existence = after(true, events);
+            assert!(existence.hides_save() && !existence.is_unwanted());
+            assert!(existence.begin_handler());
+            assert_eq!(existence.is_in_first_handler(), events.is_empty());
+        }
     }
 }

@@ -20,7 +20,7 @@
 //! - **SV-9.** Without `within`, a state that cannot be saved ends its instance, and the next one starts from the last save. The messages
 //!   since that save fail. With `within`, they have been acknowledged, so the actor keeps its state and refuses every change that does not repair it.
 //! - **SV-10.** An actor that a message has started by its key is deleted again if all its messages are refused or undone, or if the
-//!   first one causes a panic. Their keys and receipts stay as a placeholder (WF-14). See `existence`.
+//!   first one causes a panic or a crash. Until one succeeds, only a placeholder with their keys and receipts is saved (WF-14). See `existence`.
 //! - **SV-11.** An undo that discards a change resets an actor that has unsaved fields, unless its type says `transactional`. See `run::reset`.
 
 mod alarm;

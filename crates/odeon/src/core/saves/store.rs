@@ -58,7 +58,9 @@ impl Snapshot {
 
 /// Returns what is stored in the place of a state while its actor does not exist (SV-10). An empty state is a deletion.
 fn placeholder_for(head: &Head, state: &[u8]) -> Option<Vec<u8>> {
-    head.saves.as_ref().filter(|saves| saves.existence.is_hidden() && !state.is_empty())?;
+    head.saves.as_ref().filter(|saves| !state.is_empty() && saves.existence.hides_save())?;
+    // An initial state that is too large has to fail the start.
+    check_state_size(state).ok()?;
     let record = WorkflowRecord::of_state(state).ok()?.unwrap_or_default();
     Placeholder::of(&record, head.system.clock.now()).map(Placeholder::into_state)
 }

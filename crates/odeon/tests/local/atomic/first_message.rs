@@ -1,6 +1,9 @@
 //! A first message that is refused or undone creates no actor.
 
 use odeon::{Address, prelude::*, testing::TestSystem};
+use tokio::sync::Notify;
+
+static HANGS: Notify = Notify::const_new();
 
 #[message(reply = u64)]
 struct Withdraw(u64);
@@ -14,6 +17,8 @@ struct Charge(String);
 struct Balance;
 #[message]
 struct Panic;
+#[message]
+struct Hang;
 
 #[data]
 #[derive(Default)]
@@ -56,6 +61,12 @@ impl Account {
         panic!("on purpose");
     }
 
+    async fn hang(&mut self, _: Hang) {
+        self.balance += 1;
+        HANGS.notify_one();
+        std::future::pending::<()>().await;
+    }
+
     fn returned(&mut self, _: Returned) {
         self.returned += 1;
     }
@@ -85,6 +96,19 @@ async fn a_first_message_that_fails_leaves_no_actor() {
     let mut states = system.states::<Account>();
     assert_eq!(states.next().await.unwrap().unwrap().0, "sender");
     assert!(states.next().await.unwrap().is_none());
+}
+
+#[tokio::test]
+async fn a_crash_during_the_first_message_leaves_no_actor() {
+    let system = TestSystem::new();
+    let accounts = ["new", "used"].map(|key| system.named::<Account>(key));
+    accounts[1].ask(Balance).await.unwrap();
+    for account in &accounts {
+        account.tell(Hang).await.unwrap();
+        HANGS.notified().await;
+        system.crash(account).await;
+    }
+    assert_eq!(keys(&system).await, ["used"]);
 }
 
 #[tokio::test]
