@@ -142,7 +142,8 @@ impl Error {
             Reason::ActorStopped => Self::ActorStopped { text, may_have_run },
             Reason::WorkerLost => Self::WorkerLost { text, may_have_run },
             Reason::HostLost => Self::HostLost { text, may_have_run },
-            Reason::Unreachable => Self::Unreachable { text, may_have_run },
+            // `Moved` gets here only if the agent could not resend the message in order, or the actor has kept moving.
+            Reason::Unreachable | Reason::Moved => Self::Unreachable { text, may_have_run },
             Reason::Deadline => Self::Deadline { text, may_have_run },
             Reason::Fenced => Self::Fenced { text, may_have_run },
             Reason::Full => Self::Full(text),
@@ -155,8 +156,7 @@ impl Error {
             Reason::NoHost => Self::NoHost(text),
             Reason::NoSuchType => Self::NoSuchType(text),
             Reason::Cycle => Self::Cycle(text),
-            // `Moved` gets here only if the agent could not resend the message in order. Reasons added by later versions are also
-            // treated as protocol errors.
+            // Reasons added by later versions are also treated as protocol errors.
             _ => Self::Protocol { text, may_have_run },
         }
     }
