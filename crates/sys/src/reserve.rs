@@ -1,7 +1,7 @@
 //! Keeps some space in the data directory, so that the agent can start on a full disk.
 //!
 //! A start has to write the identity record and to open the databases. It takes only half of the reserve, because the disk may be full
-//! again at the next start. The state store also borrows from it, because shrinking its file takes some space first.
+//! again at the next start, and a clean stop returns what it frees. The state store also borrows from it, because shrinking its file takes some space first.
 //!
 //! The name directory has a separate allowance, because an operator needs it to delete states.
 
@@ -56,6 +56,11 @@ pub fn replenish(data: &Path) -> io::Result<()> {
         }
     }
     Ok(())
+}
+
+/// Takes back the space that a stop has freed, because the next start needs it again.
+pub fn reclaim(data: &Path) -> io::Result<()> {
+    regrow(&OpenOptions::new().write(true).open(data.join(FILE))?, BYTES)
 }
 
 /// Grows a file to `bytes`, or as far as there is room.

@@ -42,8 +42,12 @@ use file::{FileMeta, StateFile};
 use log::{LogLoss, Space, StoredLog, WriteAheadLog};
 use odeon_cluster::states::{Condition, ReplicaMark};
 use odeon_protocol::ConventionId;
-use odeon_sys::{clock::unix_now, medium::Medium, reserve::Loan};
-use std::{mem, sync::Arc};
+use odeon_sys::{
+    clock::unix_now,
+    medium::Medium,
+    reserve::{self, Loan},
+};
+use std::{mem, path::Path, sync::Arc};
 
 /// A checkpoint begins when the log has this size.
 const CHECKPOINT_BYTES: u64 = 8 << 20;
@@ -217,8 +221,7 @@ impl Engine {
     /// The file is sparse and copies pages on write, so even deleting and compacting need free space. The loan must end before the next
     /// commit, because the log would otherwise use it up.
     fn borrow_space(&self) -> Option<Loan> {
-        let Medium::File(path) = &self.medium else { return None };
-        Loan::take(path.parent()?)
+        Loan::take(folder_of(&self.medium)?)
     }
 
     fn rotate(&mut self) {
@@ -305,8 +308,16 @@ impl Engine {
         let meta = FileMeta { sequence: self.log.sequence(), is_open: false, ..self.meta };
         let file = self.file.as_ref().ok_or_else(|| EngineError::Unwritable("the file is closed".to_owned()))?;
         file.checkpoint([], Some(&meta))?;
-        Ok(self.log.remove()?)
+        self.log.remove()?;
+        // The reserve may be missing, or the disk may have room for only a part of it.
+        drop(folder_of(&self.medium).map(reserve::reclaim));
+        Ok(())
     }
+}
+
+fn folder_of(medium: &Medium) -> Option<&Path> {
+    let Medium::File(path) = medium else { return None };
+    path.parent()
 }
 
 /// Applies the frames of a log to the file and the mark. The last ones are returned as a layer, for the caller's checkpoint.
