@@ -123,7 +123,7 @@ fn a_host_is_ready_only_after_its_lost_replica_was_refilled() {
 }
 
 #[test]
-fn the_last_complete_replica_is_adopted_after_the_others_were_wiped() {
+fn an_adoption_keeps_the_last_complete_replica_after_the_others_were_wiped() {
     let mut convention = three_with_a_counter();
     convention.agents[1..].iter_mut().for_each(Agent::kill);
     for agent in &mut convention.agents[1..] {
@@ -135,11 +135,37 @@ fn the_last_complete_replica_is_adopted_after_the_others_were_wiped() {
     wait_for("h2 to know", || second.odeon(&["health"]).err.contains("has lost data").then_some(()));
     assert!(second.odeon(&["status"]).out.contains("UNAVAILABLE"));
     assert_eq!(first.odeon(&["leave"]).code, 6);
-    assert!(second.odeon(&["state", "adopt", "h2"]).err.contains("that of h1 is complete"));
-    assert_eq!(second.json(&["state", "adopt", "h1"])["changed"], true);
+    // The wiped replica gets the states of the others first.
+    assert_eq!(second.json(&["state", "adopt", "h2"])["states"], 1);
     assert_eq!(value(second, "a"), 100);
     until_replicated(first, 3);
     assert_eq!(second.json(&["state", "adopt", "h1"])["changed"], false);
+}
+
+#[test]
+fn an_adoption_keeps_a_save_that_only_a_damaged_replica_has() {
+    let mut convention = three_with_a_counter();
+    assert!(convention.agents[1].stop());
+    wait_for("the counter to answer", || (value(&convention.agents[0], "a") == 100).then_some(()));
+    assert_eq!(raise(&convention.agents[0], "a", 1), 101);
+    let [wiped, _, old] = [0, 1, 2].map(|index| convention.agents[index].data.join("states.redb"));
+    assert!(convention.agents[2].stop());
+    let copy = fs::read(&old).expect("it is there");
+    convention.restart(2, &worker());
+    convention.agents.iter_mut().for_each(Agent::kill);
+    fs::remove_file(wiped).expect("it is there");
+    fs::write(old, copy).expect("it is written");
+    let files = fs::read_dir(&convention.agents[2].data).expect("a folder").flatten().map(|file| file.path());
+    for log in files.filter(|file| file.extension().is_some_and(|extension| extension == "wal")) {
+        fs::remove_file(log).expect("it is there");
+    }
+
+    convention.agents.iter_mut().for_each(|agent| agent.again(&worker()));
+    let agent = &convention.agents[1];
+    let advice = "Put their files back, restore a backup, or continue with the 1 state on h2";
+    wait_for("doctor to explain", || agent.odeon(&["doctor"]).out.contains(advice).then_some(()));
+    assert_eq!(agent.json(&["state", "adopt", "h2"])["changed"], true);
+    assert_eq!(value(agent, "a"), 101);
 }
 
 #[test]

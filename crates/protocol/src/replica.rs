@@ -211,6 +211,15 @@ pub enum ReplicaRequest {
         /// The names of the records.
         names: Vec<Arc<str>>,
     },
+    /// Reads as many of some records as fit into a reply, also from a replica that has lost data. Answered by [`ReplicaReply::Page`].
+    Records {
+        /// It is refused under any other number of the replica set, because the data could then be of another generation.
+        number: u64,
+        /// The names of the records.
+        names: Vec<Arc<str>>,
+    },
+    /// Merges whatever another replica still has, before an adoption. Answered by [`ReplicaReply::Report`].
+    MergeRemains(NodeId),
 }
 
 /// The digest of a replica's records in a range of names.

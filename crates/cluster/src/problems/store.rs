@@ -60,7 +60,8 @@ pub fn problem(replica: &ReplicaStatus) -> Option<String> {
         _ if !replica.up => format!("{host} does not respond"),
         Some(fault) => format!("{host} cannot write: {fault}"),
         None if replica.lost_data => format!("{host} has lost data and has to be refilled"),
-        None if !replica.complete => format!("{host} is being filled, and lacks at least {}", many(behind, "state")),
+        None if !replica.complete && behind <= 1 => format!("{host} is starting or being filled"),
+        None if !replica.complete => format!("{host} is being filled, and lacks at least {behind} states"),
         None if behind > 0 => format!("{host} is catching up, and lacks at least {}", many(behind, "save")),
         None => return None,
     })
@@ -95,12 +96,11 @@ pub fn advice(store: &StoreStatus) -> Option<String> {
     let adopt = best.map_or_else(
         || "restore a backup".to_owned(),
         |best| {
-            format!(
-                "continue with the {} on {} by running `odeon state adopt {}`",
-                many(best.states as usize, "state"),
-                best.host,
-                best.host
-            )
+            let ReplicaStatus { host, states, .. } = best;
+            let is_alone = store.replicas.iter().filter(|replica| replica.up).count() == 1;
+            let others = if is_alone { "" } else { " and the newer saves of the others" };
+            let states = many(*states as usize, "state");
+            format!("continue with the {states} on {host}{others} by running `odeon state adopt {host}`")
         },
     );
     Some(match store.replicas.iter().all(|replica| replica.up) {
@@ -151,7 +151,11 @@ mod tests {
         let store =
             StoreStatus { hosts: ["h1", "h2", "h3"].map(String::from).into(), replicas, ..StoreStatus::default() };
         assert!(summary(&store).contains("UNAVAILABLE"));
-        assert!(advice(&store).unwrap().ends_with("the 9 states on h2 by running `odeon state adopt h2`"));
+        assert!(
+            advice(&store)
+                .unwrap()
+                .ends_with("9 states on h2 and the newer saves of the others by running `odeon state adopt h2`")
+        );
         assert_eq!(store.replicas.iter().filter_map(problem).count(), 2);
         assert_eq!(advice(&StoreStatus { recoverable: true, ..store }), None);
     }

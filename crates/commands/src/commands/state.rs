@@ -67,16 +67,13 @@ pub(crate) async fn run(client: &AgentClient, command: StateCommand, as_json: bo
 }
 
 async fn adopt_replica(client: &AgentClient, host: &str, as_json: bool) -> CommandOutcome {
-    // An agent of the previous release would ignore the host, and switch the cluster to the built-in store.
-    if client.call_json(request::Progress).await.is_err() {
-        return Err(CommandFailure::failed("state adopt: this agent cannot adopt a host's replica. Upgrade it first"));
-    }
-    let (adopted, done) = client.call_with_json(request::AdoptStore { host: Some(host.to_owned()) }).await?;
+    let (adopted, done) = client.operation(request::AdoptStore { host: Some(host.to_owned()) }, "state adopt").await?;
     let text = match (adopted.changed == Some(true), adopted.states) {
         (false, _) => "nothing was changed, because the replicas that are up have every committed save".to_owned(),
         (true, None) => "durable actors can start again, with the states that are now in the store".to_owned(),
         (true, Some(states)) => format!(
-            "the store now consists of the {} on {host}. The other replicas set their files aside and are refilled.\n\
+            "the store now consists of the {} on {host}, with the newest saves of all replicas that are up. The other replicas \
+             set their files aside and are refilled.\n\
              {NOT_EXACTLY_ONCE}",
             many(states as usize, "state")
         ),

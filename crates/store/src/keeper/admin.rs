@@ -5,8 +5,8 @@ use crate::observe;
 use odeon_cluster::{
     directory::{Answer, Command, Declaration, Denied, Directory, NameRecord},
     states::{
-        Condition, ListedState, ReplicaCommand, ReplicaReport, SaveId, StateBytes, StateOutcome, StateRequest,
-        StateSave,
+        ListedState, ReplicaCommand, ReplicaReply, ReplicaReport, ReplicaRequest, SaveId, StateBytes, StateOutcome,
+        StateRequest, StateSave,
     },
     workflow::{DueEntry, UnixMillis, wakes::DuePage},
 };
@@ -16,6 +16,7 @@ use odeon_protocol::{
     api::{AdoptReply, EndImportReply, ForgetReply, ShownState, StoredState, StoredStates},
     control::{Refusal, encode},
     level::DUE_INDEX_LEVEL,
+    peer::{PeerReply, PeerRequest},
     shape::HiddenFields,
     state::hex,
     table::{PageName, has_tables},
@@ -34,6 +35,8 @@ use tokio::{
 pub(super) const SETTLE_WAIT: Duration = Duration::from_secs(20);
 /// The local view of the name directory rarely lags this far behind.
 const CATCH_UP_WAIT: Duration = Duration::from_secs(2);
+/// The time for one replica to merge another before an adoption. A repeated command continues with the states that are left.
+const MERGE_WAIT: Duration = Duration::from_secs(600);
 pub(super) const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 impl StateKeeper {
@@ -237,7 +240,7 @@ impl StateKeeper {
         Ok(EndImportReply { was_waiting })
     }
 
-    /// Accepts one host's replica as the whole store, unless the store is intact.
+    /// Merges the replicas that are up into that of one host, and accepts it as the whole store. An intact store stays as it is.
     pub async fn adopt(&self, node: NodeId) -> Result<AdoptReply, Refusal> {
         let host = self.convention.host_name(node);
         let refuse = |why: String| Err(Refusal::new(Reason::NoHost, why));
@@ -252,25 +255,34 @@ impl StateKeeper {
             let was_waiting = self.end_import().await?.was_waiting;
             return Ok(AdoptReply { adopted: host, changed: Some(was_waiting), states: None });
         }
-        let Some(report) = observe::report_of(&self.convention, node).await else {
+        let Some(mut report) = observe::report_of(&self.convention, node).await else {
             return refuse(format!("{host} is unreachable, so its replica cannot be adopted. Start its agent first"));
         };
         if report.fault.is_some() || !view.has(node) && report.states == 0 {
             let why = report.fault.unwrap_or_else(|| "it is not a member of the replica set".to_owned());
             return refuse(format!("the replica of {host} cannot be adopted: {why}"));
         }
-        let is_complete = |report: &ReplicaReport| report.fault.is_none() && report.condition == Condition::Complete;
-        let better = health.replicas.iter().find(|replica| replica.report.as_ref().is_some_and(is_complete));
-        if let Some(better) = better.filter(|_| !is_complete(&report)) {
-            let better = self.convention.host_name(better.node);
-            return refuse(format!(
-                "the replica of {host} is incomplete, and that of {better} is complete. Run `odeon state adopt {better}`. \
-                 If you really want to discard its states, stop its agent first"
-            ));
+        for other in health.replicas.iter().filter(|other| other.node != node && other.report.is_some()) {
+            report = self.merge_remains(node, other.node).await?;
         }
         self.convention.propose(Command::Replicas(ReplicaCommand::Adopt { node, number: view.copies.number })).await?;
         self.until_available().await?;
         Ok(AdoptReply { adopted: host, changed: Some(true), states: Some(report.states) })
+    }
+
+    async fn merge_remains(&self, into: NodeId, from: NodeId) -> Result<ReplicaReport, Refusal> {
+        let request = PeerRequest::Replica(ReplicaRequest::MergeRemains(from));
+        let why = match self.convention.call(into, request, MERGE_WAIT).await {
+            Ok(PeerReply::Replica(ReplicaReply::Report(report))) => return Ok(report),
+            Ok(_) => "its reply is unexpected".to_owned(),
+            Err(error) => error.to_string(),
+        };
+        let from = self.convention.host_name(from);
+        let text = format!(
+            "nothing was adopted, because the replica of {from} cannot be merged: {why}. Repeat the command. To give up \
+             the saves that only {from} has, stop its agent first"
+        );
+        Err(Refusal::new(Reason::NoHost, text))
     }
 
     async fn until_available(&self) -> Result<(), Refusal> {

@@ -45,8 +45,6 @@ pub(super) enum MergeError {
     Changed,
     #[error("it did not return a list of its states")]
     NoList,
-    #[error("it has a different view of the replica set")]
-    OtherView,
     #[error("it cannot read its states")]
     Unreadable,
     #[error(transparent)]

@@ -226,6 +226,26 @@ impl LocalReplica {
         self.with_engine(|engine| read(engine.snapshot()))
     }
 
+    /// Returns the first of the named records, up to the size of one reply.
+    pub(super) fn records(&mut self, number: u64, names: &[Arc<str>]) -> Result<StatePage, ReplicaError> {
+        if number != self.view.copies.number {
+            return Err(ReplicaError::SetChanged);
+        }
+        self.read(|states| {
+            let mut page = StatePage::new();
+            let mut bytes = 0;
+            for name in names.chunks(1) {
+                if bytes >= STATE_REQUEST_BYTES as u64 {
+                    break;
+                }
+                let found = states.records(name)?;
+                bytes += found.iter().map(|(_, record)| record.bytes).sum::<u64>();
+                page.extend(found);
+            }
+            Ok(page)
+        })
+    }
+
     /// Works without a quorum too, because that is when a backup is needed most.
     pub(super) fn take_snapshot(&mut self, id: u64) -> Result<ReplicaReport, ReplicaError> {
         if self.snapshots.len() >= SNAPSHOTS_MAX {

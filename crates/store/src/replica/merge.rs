@@ -3,14 +3,18 @@
 //! It sends the digests of its own ranges of names, gets the other replica's save ids for the ranges that differ, and reads only the states
 //! that are newer. An agent of an earlier release lists all its save ids instead.
 
-use super::{Replica, error::MergeError, local::MergeTarget};
+use super::{
+    Replica,
+    error::MergeError,
+    local::{LocalReplica, MergeTarget},
+};
 use crate::{
     engine::{Batch, EngineError, StatePage},
     observe,
 };
 use odeon_cluster::{
     Directory,
-    states::{CopyRecord, SaveId, StateAnswers, StateReply, StateRequest, StateSave, StateTable},
+    states::{CopyRecord, SaveId, StateSave, StateTable},
 };
 use odeon_protocol::{
     NodeId,
@@ -28,12 +32,29 @@ type Wanted = VecDeque<(Arc<str>, u64)>;
 
 /// Merges everything that `source` had when this was called. Returns the number of states that were fetched.
 pub(super) async fn merge(replica: &Replica, source: NodeId, target: MergeTarget) -> Result<u64, MergeError> {
+    let fetched = copy_newer(replica, source, target).await?;
+    // A source that lost its disk meanwhile is not intact now, or has raised the number to be refilled.
+    match observe::report_of(&replica.convention, source).await {
+        Some(report) if observe::is_source(&report, target.number) => Ok(fetched),
+        _ => Err(MergeError::Changed),
+    }
+}
+
+/// Merges a replica that may have lost data, but can still have the only copy of a save.
+pub(super) async fn merge_remains(replica: &Replica, source: NodeId) -> Result<(), MergeError> {
+    let (_, target) = replica.writer.run(LocalReplica::duty).await?;
+    // The lists that follow do not check that the source has the same view.
+    read_records(replica, source, target.number, Vec::new()).await?;
+    copy_newer(replica, source, target).await.map(drop)
+}
+
+async fn copy_newer(replica: &Replica, source: NodeId, target: MergeTarget) -> Result<u64, MergeError> {
     let purged_before = replica.view.borrow().record.generation.purged_before;
     let (mut after, mut fetched) = (None, 0);
     loop {
         let Differences { records: page, last } = next_differences(replica, source, target.number, after).await?;
         if last.is_none() {
-            break;
+            return Ok(fetched);
         }
         after = last;
         let compare = move |batch: &mut Batch<'_>, _| merge_heads(batch, &page, purged_before);
@@ -44,11 +65,6 @@ pub(super) async fn merge(replica: &Replica, source: NodeId, target: MergeTarget
             let copy = move |batch: &mut Batch<'_>, _| saves.iter().try_for_each(|save| copy_if_newer(batch, save));
             replica.writer.run(move |local| local.merge(target, copy)).await?;
         }
-    }
-    // A source that lost its disk meanwhile is not intact now, or has raised the number to be refilled.
-    match observe::report_of(&replica.convention, source).await {
-        Some(report) if observe::is_source(&report, target.number) => Ok(fetched),
-        _ => Err(MergeError::Changed),
     }
 }
 
@@ -126,17 +142,22 @@ async fn fetch(
         fits
     };
     let names = wanted.iter().take(STATE_REQUESTS_MAX).take_while(fits);
-    let requests = names.map(|(name, _)| StateRequest::Read { name: name.clone() }).collect();
-    let PeerReply::States(StateAnswers::Replies { replies, .. }) =
-        call(replica, source, PeerRequest::States { number, requests }).await?
-    else {
-        return Err(MergeError::OtherView);
-    };
-    let loaded = |reply| if let StateReply::Loaded(save) = reply { Some(save) } else { None };
-    let saves: Vec<_> = replies.into_iter().map_while(loaded).collect();
-    if saves.is_empty() {
+    let records = read_records(replica, source, number, names.map(|(name, _)| name.clone()).collect()).await?;
+    if records.is_empty() {
         return Err(MergeError::Unreadable);
     }
-    wanted.drain(..saves.len().min(wanted.len()));
-    Ok(saves.into_iter().flatten().collect())
+    wanted.drain(..records.len().min(wanted.len()));
+    Ok(records.into_iter().filter_map(|(_, record)| record.save).collect())
+}
+
+async fn read_records(
+    replica: &Replica,
+    source: NodeId,
+    number: u64,
+    names: Vec<Arc<str>>,
+) -> Result<StatePage, MergeError> {
+    match call(replica, source, PeerRequest::Replica(ReplicaRequest::Records { number, names })).await? {
+        PeerReply::Replica(ReplicaReply::Page(records)) => Ok(records),
+        _ => Err(MergeError::Unreadable),
+    }
 }

@@ -134,8 +134,18 @@ impl Replica {
                 let page = self.writer.run(move |local| local.read_snapshot(id, |all| all.records(&names)));
                 return page.await.map(ReplicaReply::Page);
             }
-            ReplicaRequest::Differences { .. } | ReplicaRequest::Due { .. } if !self.is_member() => {
+            ReplicaRequest::Differences { .. } | ReplicaRequest::Due { .. } | ReplicaRequest::Records { .. }
+                if !self.is_member() =>
+            {
                 return Err(ReplicaError::NoReplica);
+            }
+            ReplicaRequest::Records { number, names } => {
+                return self.writer.run(move |local| local.records(number, &names)).await.map(ReplicaReply::Page);
+            }
+            ReplicaRequest::MergeRemains(from) => {
+                let merged = merge::merge_remains(self, from).await;
+                merged.map_err(|why| ReplicaError::Merge { from, error: Box::new(why) })?;
+                return Ok(ReplicaReply::Report(self.report()));
             }
             ReplicaRequest::Due { after, until } => {
                 let read = move |local: &mut LocalReplica| local.read(|states| states.due_page(after.as_ref(), until));
