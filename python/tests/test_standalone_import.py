@@ -22,6 +22,9 @@ class Put(odeon.Message[int]):
 class Remind(odeon.Message[None]): ...
 
 
+class Fill(odeon.Message[None]): ...
+
+
 class Show(odeon.Message[tuple[str, int]]): ...
 
 
@@ -36,6 +39,9 @@ class Vault(odeon.Actor, name="py.vault", durable="always"):
     def put(self, put: Put) -> int:
         self.cents += put.cents
         return self.cents
+
+    def fill(self, _: Fill) -> None:
+        self.log.update((number, number) for number in range(50_000))
 
     def remind(self, _: Remind) -> None:
         self.ctx.remind_every("interest", "1s", Put(0))
@@ -136,6 +142,21 @@ def test_nothing_is_imported_if_the_result_could_be_incomplete(tmp_path):
             assert "in use by another program" in refusal()
         (states / "used.state").write_bytes((states / "used.state").read_bytes()[:-1])
         assert "used.state: the file is damaged" in refusal()
+
+
+def test_a_folder_with_a_lost_page_is_imported_only_if_that_loss_is_accepted(tmp_path):
+    async def write():
+        async with odeon.local(states=tmp_path) as system:
+            await (await system.create(Vault, "Ann", global_name="py.vault/ann")).ask(Fill())
+
+    asyncio.run(write())
+    max(tmp_path.glob("*.tables/*/*"), key=lambda page: page.stat().st_size).unlink()
+    with dev_cluster(f"{sys.executable} {__file__}") as cluster:
+        refused = cluster.run("state", "import", tmp_path)
+        assert refused.returncode == 1 and "pass --allow-data-loss" in refused.stderr, refused
+        assert cluster.odeon("state", "import", tmp_path, "--allow-data-loss") == {"states": 1}
+        assert cluster.odeon("ask", "py.vault/ann", "Show") == ["Ann", 3]
+        assert '"table":"log"' in cluster.run("state", "export", "-").stdout
 
 
 if __name__ == "__main__":

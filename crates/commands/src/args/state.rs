@@ -61,7 +61,7 @@ pub(crate) enum StateCommand {
         /// Import a file whose last line is missing or has another count, because lines were removed or added.
         #[arg(long)]
         partial: bool,
-        /// Import states that the current build cannot read, or of which it would reset a field.
+        /// Import states that the current build cannot read, or of which it would reset a field. Skip the lost rows of a folder.
         #[arg(long)]
         allow_data_loss: bool,
     },
@@ -76,8 +76,8 @@ pub(crate) enum StateCommand {
     ///
     /// Use it for a store that has lost data, that belongs to another cluster, or that has not been used so far.
     Adopt {
-        /// A host, whose replica becomes the whole store. Or `postgres://…`, which needs no running agent. Or `built-in`, to stop using
-        /// Postgres.
+        /// A host, whose replica is merged with the others and becomes the whole store. Or `postgres://…`, which needs no running agent.
+        /// Or `built-in`, to stop using Postgres.
         #[arg(env = "ODEON_STATE", hide_env_values = true)]
         store: String,
     },

@@ -110,8 +110,13 @@ async fn write_states(
 }
 
 /// Writes the actors of a standalone program's folder, in this order. `file` names that folder in errors.
-pub(super) async fn write_stopped_folder(file: &Path, actors: &[StoredActor], out: &mut File) -> CommandOutcome {
-    let options = ExportOptions { is_counted: true, lost_rows: tables::LostRows::Fail };
+pub(super) async fn write_stopped_folder(
+    file: &Path,
+    actors: &[StoredActor],
+    lost_rows: tables::LostRows,
+    out: &mut File,
+) -> CommandOutcome {
+    let options = ExportOptions { is_counted: true, lost_rows };
     let mut export = Export { file, options, out: BufWriter::new(out), states: 0, rows: 0, delivering: 0 };
     for StoredActor { pages, has_state, declaration, .. } in actors {
         let stored = StoredState {

@@ -55,9 +55,9 @@ struct Source<'a> {
 }
 
 impl<'a> Source<'a> {
-    async fn open(client: &AgentClient, file: &'a Path) -> Result<Self, CommandFailure> {
+    async fn open(client: &AgentClient, file: &'a Path, options: ImportOptions) -> Result<Self, CommandFailure> {
         if file.is_dir() {
-            let (input, folder) = standalone::export_of(client, file).await?;
+            let (input, folder) = standalone::export_of(client, file, options.allow_data_loss).await?;
             return Ok(Self { file, input, folder: Some(folder) });
         }
         Ok(Self { file, input: open(file).map_err(|error| wrong(file, error))?, folder: None })
@@ -219,7 +219,7 @@ async fn with_rows(
 }
 
 pub(crate) async fn import(client: &AgentClient, file: &Path, options: ImportOptions, as_json: bool) -> CommandOutcome {
-    let source = Source::open(client, file).await?;
+    let source = Source::open(client, file, options).await?;
     let total = check(&source, &KnownNames::fetch(client).await?, options.partial)?;
     check_states(client, &source, options).await?;
     tokio::select! {

@@ -3,6 +3,7 @@
 use super::{export::write_stopped_folder, wrong};
 use crate::{
     client::AgentClient,
+    commands::tables::LostRows,
     failure::{CommandFailure, CommandOutcome, ExitStatus},
 };
 use odeon::client::{StoppedFolder, StoredActor};
@@ -37,7 +38,11 @@ pub(crate) fn check_data_directory(data: &Path) -> CommandOutcome {
 }
 
 /// Writes a temporary export of a folder. Returns it with the folder, whose lock keeps the program from making further changes.
-pub(super) async fn export_of(client: &AgentClient, path: &Path) -> Result<(File, StoppedFolder), CommandFailure> {
+pub(super) async fn export_of(
+    client: &AgentClient,
+    path: &Path,
+    allow_data_loss: bool,
+) -> Result<(File, StoppedFolder), CommandFailure> {
     let found = StoppedFolder::find(path).ok_or_else(|| {
         wrong(
             path,
@@ -51,7 +56,8 @@ pub(super) async fn export_of(client: &AgentClient, path: &Path) -> Result<(File
     check_no_early_start(client, path, &folder.actors).await?;
     let mut file =
         tempfile::tempfile().map_err(|error| wrong(path, format_args!("cannot create a temporary file: {error}")))?;
-    write_stopped_folder(path, &folder.actors, &mut file).await?;
+    let lost_rows = if allow_data_loss { LostRows::Skip } else { LostRows::FailImport };
+    write_stopped_folder(path, &folder.actors, lost_rows, &mut file).await?;
     Ok((file, folder))
 }
 

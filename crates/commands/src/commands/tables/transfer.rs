@@ -26,6 +26,8 @@ pub(crate) type ImportedRow = (usize, Key, Row);
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum LostRows {
     Fail,
+    /// Fails with the remedy for the folder of a standalone program.
+    FailImport,
     Skip,
     UseOlder,
 }
@@ -42,6 +44,11 @@ pub(crate) async fn export_rows(
         let rows = match walk.next_rows().await {
             Ok(rows) if rows.is_empty() => return Ok(()),
             Ok(rows) => rows,
+            Err(TableError::Damaged(damage)) if lost_rows == LostRows::FailImport => {
+                let remedy =
+                    "Nothing was imported. Restore the folder, or pass --allow-data-loss to import the other rows";
+                return Err(CommandFailure::failed(format!("{}. {remedy}", describe(pages, table, &damage))));
+            }
             Err(TableError::Damaged(damage)) if lost_rows != LostRows::Fail => {
                 output::note(format!("warning: {}", describe(pages, table, &damage)));
                 let buffered = walk.skip(&damage);
