@@ -1,6 +1,7 @@
 """The Python twin of `probe account VERSION [CENTS]`. With an amount, it pays that to `ann` and prints the balance."""
 
 import enum
+import os
 import sys
 from dataclasses import dataclass
 from decimal import Decimal
@@ -12,6 +13,13 @@ from odeon import u32, u64
 
 class Pay(odeon.Message[u64], name="probe.Pay"):
     cents: u64
+
+
+class Move(odeon.Message[None]):
+    street: str
+
+
+class Crash(odeon.Message[None]): ...
 
 
 @dataclass
@@ -68,6 +76,8 @@ FIELDS = {
     "town": {**CENTS, "home": (Town, Town())},
     "address": {**CENTS, "home": (Address, Address())},
     "purging": {**CENTS, "home": (City, City())},
+    "crashing": {**CENTS, "home": (Address, Address())},
+    "not_starting": {**CENTS, "home": (Address, Address())},
     "thirds": {"thirds": (u32, 0)},
     "omitting": {"euros": (u32, 0), **CENTS, "visits": (u32, 0)},
     "listed": {**CENTS, "card": (Listed, Listed())},
@@ -84,6 +94,19 @@ class Account(odeon.Actor, name="probe.account", durable="always", purge=["home.
         field = next(iter(FIELDS))
         setattr(self, field, getattr(self, field) + pay.cents)
         return getattr(self, field)
+
+    if VERSION == "not_starting":
+
+        def started(self):
+            raise RuntimeError("on purpose")
+
+    if VERSION == "crashing":
+
+        def move(self, move: Move):
+            self.home = Address("Rome", move.street)
+
+        def crash(self, _: Crash):
+            os._exit(9)
 
     if VERSION == "thirds":
 

@@ -203,6 +203,31 @@ def test_the_plan_tries_an_upgrade_on_every_stored_state_and_saves_none():
         assert json.loads(host.odeon("state", "show", "probe.account/ann").stdout) == {"cents": 300}
 
 
+def test_a_failed_rollout_is_not_reverted_if_that_would_drop_a_stored_value():
+    def home():
+        return json.loads(host.odeon("state", "show", "probe.account/ann").stdout)["home"]
+
+    with tempfile.TemporaryDirectory() as folder, (host := Host(folder, "python")).agent():
+        assert host.deploy("city").returncode == 0 and host.pay(5) == 5
+        reverted = host.deploy("not_starting")
+        assert "on purpose" in reverted.stderr and "Currently, version 1 is running" in reverted.stderr, reverted
+        assert host.pay() == 5
+
+        with ThreadPoolExecutor(1) as pool:
+            rollout = pool.submit(host.deploy, "crashing", "--trial=60s")
+            until(lambda: host.odeon("ask", "probe.account/ann", "Move", '{"street": "Via Appia"}').returncode == 0)
+            host.odeon("ask", "probe.account/ann", "Crash")
+        stopped = rollout.result()
+        assert stopped.returncode == 1 and "`home.street`" in stopped.stderr, stopped
+        assert "`odeon rollback bank --allow-data-loss`" in stopped.stderr
+        assert host.pay(1) == 6 and home() == {"city": "Rome", "street": "Via Appia"}
+        until(lambda: "the rollout of bank has stopped" in host.odeon("status").stdout)
+
+        assert host.odeon("rollback", "bank", "--allow-data-loss").returncode == 0
+        assert host.pay(1) == 7 and home() == {"city": "Rome"}
+        until(lambda: "has stopped" not in host.odeon("status").stdout)
+
+
 @pytest.mark.long
 def test_the_plan_finds_the_one_of_100_000_states_whose_upgrade_fails(tmp_path):
     with tempfile.TemporaryDirectory() as folder, (host := Host(folder, "python")).agent("first"):

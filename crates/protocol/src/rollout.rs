@@ -38,6 +38,8 @@ pub enum RolloutStep {
     Abort(String),
     /// Removes the version of a stopped rollout from its hosts, if the deployment has no other version.
     Discard,
+    /// A host has found that a revert could lose values. See [`Revert::LosesValues`].
+    RevertLosesValues,
 }
 
 /// The recent rollouts of one deployment.
@@ -60,10 +62,22 @@ pub struct HistoryEntry {
     pub version: Arc<WorkerVersion>,
     /// How it was asked for.
     pub terms: RolloutTerms,
-    /// Whether the previous version may be unable to read what this one writes.
-    pub needs_check_to_revert: bool,
+    /// What the previous version does to the values that this one writes.
+    pub revert: Revert,
     /// How it ended.
     pub outcome: RolloutOutcome,
+}
+
+/// The effect of a revert on what the new version has stored. The first two variants have the stored form of a `bool`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Revert {
+    /// The previous version reads everything.
+    #[default]
+    Safe,
+    /// It may be unable to read some states, which then stay as they are.
+    NeedsCheck,
+    /// It may drop or change values of the states that it reads.
+    LosesValues,
 }
 
 /// How a rollout ended.

@@ -61,13 +61,16 @@ impl Directory {
     }
 
     pub(super) fn deploy(&self, name: &str, attempt: u64, step: &DeployStep) -> Result<Decision, Denied> {
-        let Some(record) = self.record_after(name, attempt, step)? else {
+        let Some(mut record) = self.record_after(name, attempt, step)? else {
             let history = self.history_of(name).map(|_| Change::History(name.to_owned(), None));
             return Ok(Decision::done(
                 [Change::Deployment(name.to_owned(), None)].into_iter().chain(history).collect(),
             ));
         };
-        let history = self.history_after(name, &record);
+        let mut history = self.history_after(name, &record);
+        if let Some(history) = &mut history {
+            self.stop_if_lossy(name, &mut record, history);
+        }
         Ok(self.change_deployment(name, record, history))
     }
 

@@ -29,6 +29,7 @@ mod parts;
 mod recovery;
 mod replicas;
 mod requests;
+mod reverts;
 mod rollouts;
 mod states;
 mod tokens;

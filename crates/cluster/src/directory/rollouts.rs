@@ -3,13 +3,12 @@
 //! An abort reverts the hosts that have switched. If the current version might not read what they have written, they keep the new
 //! version instead. A later rollout of the current version then checks the stored states before it reverts them.
 
-use super::{Change, Decision, Denied, Directory, all_are, names::check_size};
-use crate::rollout::has_switched;
+use super::{Change, Decision, Denied, Directory, names::check_size, reverts::keep_switched};
 use odeon_protocol::{
     control::encode,
-    deployment::{BuildId, DeployStep, DeploymentRecord, RolloutRecord, RolloutStage},
+    deployment::{BuildId, DeployStep, DeploymentRecord, RolloutRecord},
     limits::{DEPLOY_STEP_BYTES_MAX, HISTORY_BUILDS_MAX, HISTORY_BYTES_MAX, HISTORY_ENTRIES_MAX},
-    rollout::{DeploymentHistory, HistoryEntry, RolloutOutcome, RolloutStep, RolloutTerms},
+    rollout::{DeploymentHistory, HistoryEntry, Revert, RolloutOutcome, RolloutStep, RolloutTerms},
 };
 use std::sync::Arc;
 
@@ -90,13 +89,14 @@ impl Directory {
             }
             (RolloutStep::Discard, _) | (_, None) => return Ok(Decision::done(Vec::new())),
             (RolloutStep::Reviewed { is_reversible, type_names }, Some(rollout)) => {
-                if let Some(entry) = history.entries.last_mut().filter(|entry| entry.attempt == attempt) {
-                    entry.needs_check_to_revert |= !is_reversible;
+                if !is_reversible {
+                    note_revert(&mut history, attempt, Revert::NeedsCheck);
                 }
                 if !rollout.dry_run {
                     history.type_names.extend(type_names.clone());
                 }
             }
+            (RolloutStep::RevertLosesValues, Some(_)) => note_revert(&mut history, attempt, Revert::LosesValues),
             (RolloutStep::Abort(by), Some(rollout)) => {
                 abort(&mut history, attempt, &rollout, by);
                 (record.rollout, record.error) = (None, Some(format!("the rollout was aborted by {by}")));
@@ -200,7 +200,7 @@ impl Directory {
 }
 
 /// Applies the limits of the history. Failed rollouts go first, and the versions that a plain rollback needs always stay.
-fn trim(entries: &mut Vec<HistoryEntry>, record: &DeploymentRecord) {
+pub(super) fn trim(entries: &mut Vec<HistoryEntry>, record: &DeploymentRecord) {
     let is_failed =
         |entry: &HistoryEntry| matches!(entry.outcome, RolloutOutcome::Failed(_) | RolloutOutcome::Aborted(_));
     let is_needed = |entry: &HistoryEntry| {
@@ -220,6 +220,12 @@ fn trim(entries: &mut Vec<HistoryEntry>, record: &DeploymentRecord) {
     }
 }
 
+fn note_revert(history: &mut DeploymentHistory, attempt: u64, revert: Revert) {
+    if let Some(entry) = history.entries.last_mut().filter(|entry| entry.attempt == attempt) {
+        entry.revert = entry.revert.max(revert);
+    }
+}
+
 fn abort(history: &mut DeploymentHistory, attempt: u64, rollout: &RolloutRecord, by: &str) {
     let entry = history.entries.pop_if(|entry| entry.attempt == attempt);
     if rollout.dry_run {
@@ -228,14 +234,7 @@ fn abort(history: &mut DeploymentHistory, attempt: u64, rollout: &RolloutRecord,
     let mut entry =
         entry.unwrap_or_else(|| HistoryEntry { attempt, version: rollout.version.clone(), ..HistoryEntry::default() });
     entry.outcome = RolloutOutcome::Aborted(by.to_owned());
-    if all_are(&rollout.hosts, RolloutStage::Checked) && (rollout.no_way_back || entry.needs_check_to_revert) {
-        let switched = (0..rollout.hosts.len()).filter(|at| has_switched(rollout, &entry.terms, *at));
-        let switched: Vec<_> = switched.map(|at| rollout.hosts[at].node).collect();
-        history.stopped.retain_mut(|(_, hosts)| {
-            hosts.retain(|host| !switched.contains(host));
-            !hosts.is_empty()
-        });
-        history.stopped.push((rollout.version.clone(), switched));
+    if (rollout.no_way_back || entry.revert != Revert::Safe) && keep_switched(history, rollout, &entry.terms) {
         entry.outcome = RolloutOutcome::Stopped(by.to_owned());
     }
     history.entries.push(entry);

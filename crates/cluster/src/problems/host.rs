@@ -49,6 +49,14 @@ pub fn outdated_deployment(name: &str, why: &str) -> Problem {
     Problem::new(ProblemKind::BuildRefused, name, cause, remedy)
 }
 
+/// Describes a deployment whose hosts could not be reverted.
+#[must_use]
+pub fn stopped_rollout(name: &str, version: u64) -> Problem {
+    let cause = format!("the rollout of {name} has stopped: the hosts that had switched still run version {version}");
+    let remedy = format!("See `odeon deployments {name}`. Deploy a corrected build, or run `odeon rollback {name}`");
+    Problem::new(ProblemKind::RolloutStopped, name, cause, remedy)
+}
+
 /// Describes the actors of one type whose saves fail.
 #[must_use]
 pub fn unsaved(host: &str, of: &UnsavedStates, now: UnixMillis) -> Problem {

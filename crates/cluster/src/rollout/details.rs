@@ -89,6 +89,7 @@ pub(super) fn compare(plan: &mut Plan, old: &WorkerSchema, new: &WorkerSchema) {
             continue;
         };
         let mut add = |severity, text: String| plan.add(severity, format!("the state of {name}"), text);
+        let mut has_lost_mark = false;
         for (path, from, to) in changed(&before.kinds, &after.kinds) {
             let field = if path.is_empty() { "the value".to_owned() } else { format!("field `{path}`") };
             let condition = if is_mark(to) { ". Every stored value has to fit" } else { "" };
@@ -97,12 +98,15 @@ pub(super) fn compare(plan: &mut Plan, old: &WorkerSchema, new: &WorkerSchema) {
                 let text =
                     format!("a rollback is possible until an actor stores a value in {field} that is not a {from}");
                 add(Severity::RollbackCondition, text);
+                has_lost_mark = true;
             }
         }
         for (path, from, to) in changed(&before.defaults, &after.defaults) {
             let text = format!("the default of field `{path}` changes from {from} to {to}");
             add(Severity::Note, format!("{text}. Existing actors keep their stored values"));
         }
+        // For example, a set would merge the duplicates of a list.
+        plan.is_revert_lossy |= has_lost_mark;
     }
 }
 

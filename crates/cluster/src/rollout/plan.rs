@@ -22,6 +22,8 @@ const ITEMS_MAX: usize = 500;
 pub struct Plan {
     items: BTreeSet<PlanItem>,
     questions: Vec<Question>,
+    /// Whether the running version could drop or change a value that the new one has stored.
+    pub(super) is_revert_lossy: bool,
 }
 
 /// Which version reads.
@@ -134,6 +136,12 @@ impl Plan {
     #[must_use]
     pub fn is_reversible(&self) -> bool {
         self.items().all(|item| !matches!(item.severity, Severity::NoRollback | Severity::RollbackCondition))
+    }
+
+    /// Returns whether a revert could lose values, so that a failed rollout has to check the stored states first.
+    #[must_use]
+    pub const fn is_revert_lossy(&self) -> bool {
+        self.is_revert_lossy
     }
 
     /// Returns why the rollout must not proceed under these terms.
@@ -365,6 +373,7 @@ impl TypeComparison<'_> {
                     Severity::RollbackCondition
                 }
                 (ChangeKind::Added { .. }, Usage::State(schema)) if !is_top_level(&schema.own, &change.path) => {
+                    self.plan.is_revert_lossy = true;
                     Severity::RollbackCondition
                 }
                 _ => Severity::Note,
@@ -383,6 +392,8 @@ impl TypeComparison<'_> {
         for change in
             changes.iter().filter(|change| change.depends_on_value() && matches!(usage, Usage::State(_) | Usage::Args))
         {
+            let is_rounded = matches!(change.kind, ChangeKind::Converted { fit: Fit::Rounded, .. });
+            self.plan.is_revert_lossy |= is_rounded && usage != Usage::Args;
             let value = match &change.kind {
                 ChangeKind::Converted { to, .. } => {
                     format!("a value in {} that does not fit {to}", place(&change.source))
@@ -438,7 +449,8 @@ fn describe(ShapeChange { path, source, kind, .. }: &ShapeChange, usage: Usage<'
         }
         (ChangeKind::Added { .. }, Usage::State(_)) => {
             format!(
-                "{field} is added with its default. A rollback would drop its values, so it needs --allow-data-loss"
+                "{field} is added with its default. A rollback would drop its values, so it needs --allow-data-loss. \
+                 Without that flag, a rollout that fails is not reverted once an actor has saved the field"
             )
         }
         (ChangeKind::Added { .. }, _) => format!("{field} is added with its default"),

@@ -40,8 +40,12 @@ fn describe(one: &Deployment) -> Vec<String> {
     let facts: String = facts.into_iter().filter_map(|(key, value)| Some(format!("  {key} {}", value?))).collect();
     let mut lines = vec![format!("{}{facts}", one.name)];
     lines.extend(one.hosts.iter().map(|host| format!("  {}: {}", host.host, host.detail)));
-    let failed =
-        if one.dry_run { "the last dry run did not pass, and changed nothing" } else { "the last rollout failed" };
+    lines.extend(one.rollback_cause.iter().map(|why| format!("  the last rollout failed: {why}")));
+    let failed = match one.rollback_cause {
+        Some(_) => "its automatic rollback failed",
+        None if one.dry_run => "the last dry run did not pass, and changed nothing",
+        None => "the last rollout failed",
+    };
     lines.extend(one.error.iter().map(|why| format!("  {failed}: {why}")));
     if !one.stopped_on.is_empty() {
         lines.push(format!("  a stopped version stays on {} until you deploy or roll back", one.stopped_on.join(", ")));

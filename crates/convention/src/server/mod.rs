@@ -388,9 +388,9 @@ async fn propose(shared: &ConventionCore, from: NodeId, address: SocketAddr, mut
                     on.is_empty() || proposer.is_some_and(|member| member.role == Role::Voter)
                 }
                 Command::Deploy { name, step: DeployStep::Failed(_), .. }
-                | Command::Rollout { name, step: RolloutStep::Reviewed { .. }, .. } => {
-                    directory.may_fail_rollout(from, name)
-                }
+                | Command::Rollout {
+                    name, step: RolloutStep::Reviewed { .. } | RolloutStep::RevertLosesValues, ..
+                } => directory.may_fail_rollout(from, name),
                 _ => true,
             };
             may_propose(from, command)

@@ -49,7 +49,8 @@ pub(crate) async fn list(convention: ConventionHandle) -> Result<Vec<Deployment>
             directory.history_of(name).into_iter().flat_map(|history| &history.stopped).flat_map(|(_, hosts)| hosts);
         let stopped_on = stopped.map(|host| convention.host_name(*host)).collect();
         let dry_run = directory.is_last_rollout_dry(name);
-        Deployment { dry_run, stopped_on, ..deployment_entry(name, record, &reports) }
+        let rollback_cause = directory.cause_of_rollback(name).map(str::to_owned);
+        Deployment { dry_run, stopped_on, rollback_cause, ..deployment_entry(name, record, &reports) }
     };
     Ok(directory.deployments().iter().map(entry).collect())
 }
@@ -74,6 +75,7 @@ fn deployment_entry(name: &str, record: &DeploymentRecord, reports: &[Value]) ->
         plan: (!plans.is_empty()).then(|| plan.into_iter().cloned().collect()),
         hosts: reports.iter().filter_map(|report| DeploymentHost::deserialize(report.get(name)?).ok()).collect(),
         stopped_on: Vec::new(),
+        rollback_cause: None,
     }
 }
 

@@ -175,11 +175,17 @@ impl Review {
         }
         let (is_reversible, type_names) = (plan.is_reversible(), new.type_names());
         if directory.running_entry(&self.name).is_some() && !(is_reversible && type_names.is_empty()) {
-            let step = RolloutStep::Reviewed { is_reversible, type_names };
-            let command = Command::Rollout { name: self.name.clone(), attempt: self.duty.attempt, step };
-            self.convention.propose(command).await.map_err(ReviewError::NotRecorded)?;
+            self.record(RolloutStep::Reviewed { is_reversible, type_names }).await?;
+        }
+        if plan.is_revert_lossy() {
+            self.record(RolloutStep::RevertLosesValues).await?;
         }
         Ok(new)
+    }
+
+    async fn record(&self, step: RolloutStep) -> Result<(), ReviewError> {
+        let command = Command::Rollout { name: self.name.clone(), attempt: self.duty.attempt, step };
+        self.convention.propose(command).await.map(drop).map_err(ReviewError::NotRecorded)
     }
 
     /// Lists the actors that cannot be saved, and returns the refusal. The command has checked that too, but it could not know

@@ -293,9 +293,11 @@ impl Rollout {
     /// Returns [`Error::StartFailed`] if the deployment was removed or deployed again in the meantime.
     pub async fn review(&mut self, mut progress: impl FnMut(&str, &str)) -> Result<&Deployed> {
         if self.attempt.is_some() && self.plan.rollback.is_none() && !self.plan.aborted {
-            let checked = self.poll_until(&mut progress, |now| !now.checking, false).await?;
+            let attempt = self.attempt;
+            let is_checked = |now: &Deployment| !now.checking || Some(now.attempt) != attempt;
+            let checked = self.poll_until(&mut progress, is_checked, false).await?;
             self.has_switched = checked.next.is_some();
-            if let Some(items) = checked.plan {
+            if let Some(items) = checked.plan.filter(|_| Some(checked.attempt) == attempt) {
                 self.plan.add(&items);
             }
         }
@@ -322,7 +324,11 @@ impl Rollout {
                  the new one: {detail}"
             )));
         }
-        let Some(error) = now.error.filter(|_| !self.plan.aborted) else { return Ok(self.plan) };
+        let error = match (now.rollback_cause.filter(|_| Some(now.attempt) != self.attempt), now.error) {
+            (Some(cause), Some(why)) => Some(format!("{cause}. It was not reverted: {why}")),
+            (cause, error) => cause.or(error),
+        };
+        let Some(error) = error.filter(|_| !self.plan.aborted) else { return Ok(self.plan) };
         let runs = now.version.map_or_else(|| "no version".to_owned(), |number| format!("version {number}"));
         let stopped = now.stopped_on;
         if stopped.is_empty() {
@@ -341,9 +347,14 @@ impl Rollout {
             };
             return Err(Error::StartFailed(format!("{name}: {error}. {outcome}{warning}")));
         }
+        let is_unreadable = |item: &PlanItem| item.severity == Severity::Incompatible;
+        let only_loses = now.plan.is_some_and(|items| {
+            items.iter().any(|item| item.severity == Severity::DataLoss) && !items.iter().any(is_unreadable)
+        });
+        let flag = if only_loses { "--allow-data-loss" } else { "--force" };
         let text = format!(
             "{name}: {error}. The stopped version stays on {}, and the other hosts run {runs}. Deploy a version that reads the \
-             states of both, or run `odeon rollback {name} --force`",
+             states of both, or run `odeon rollback {name} {flag}`",
             stopped.join(", ")
         );
         Err(if self.is_rollback { Error::NoHost(text) } else { Error::StartFailed(text) })
@@ -359,7 +370,11 @@ impl Rollout {
         loop {
             let (all, name) = (self.system.operate(OperatorCommand::Deployments).await?, &self.plan.name);
             let all = Vec::<Deployment>::deserialize(all).map_err(Error::other)?;
-            let now = all.iter().find(|one| one.name == *name && Some(one.attempt) == self.attempt);
+            let is_own = |one: &&Deployment| {
+                let is_own_rollback = one.rollback_cause.is_some() && Some(one.attempt - 1) == self.attempt;
+                Some(one.attempt) == self.attempt || is_own_rollback
+            };
+            let now = all.iter().filter(|one| one.name == *name).find(is_own);
             let now = now.ok_or_else(|| {
                 Error::StartFailed(format!(
                     "{name} was removed, rolled back or redeployed in the meantime. See `odeon deployments`"

@@ -37,6 +37,8 @@ pub struct Deployment {
     pub hosts: Vec<DeploymentHost>,
     /// The hosts that still run the version of a stopped rollout.
     pub stopped_on: Vec<String>,
+    /// If the last rollout is the automatic rollback after a failed one, why that one failed.
+    pub rollback_cause: Option<String>,
 }
 
 /// One host's part in a deployment.

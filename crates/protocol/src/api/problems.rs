@@ -99,6 +99,8 @@ pub enum ProblemKind {
     Overloaded,
     /// A state is close to its size limit.
     LargeState,
+    /// Some hosts run the version of a rollout that has failed or was aborted.
+    RolloutStopped,
     /// A recent build resets or drops stored values.
     SchemaChange,
     /// A kind of a later release.

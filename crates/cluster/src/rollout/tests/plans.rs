@@ -163,6 +163,13 @@ fn a_field_within_another_is_removed_only_if_it_is_purged() {
 }
 
 #[test]
+fn a_revert_is_lossy_if_the_running_version_would_drop_or_round_a_value() {
+    for (old, new, is_lossy) in [("n:{a}", "n:{a,b}", true), ("n:f32", "n:f64", true), ("n:u32", "n:u64", false)] {
+        assert_eq!(plan(old, new, old, 1).is_revert_lossy(), is_lossy, "{new}");
+    }
+}
+
+#[test]
 fn an_upgrade_whose_earlier_type_omits_a_stored_field_is_refused() {
     for new in ["euros note cents <- euros", "note cents <- euros"] {
         assert_worst(

@@ -215,6 +215,48 @@ fn an_abort_keeps_the_switched_hosts_until_the_stored_states_are_checked() {
     assert_eq!(cluster.offered(), [1; 3]);
 }
 
+fn fail_after_lossy_review(cluster: &mut Cluster) {
+    cluster.begin(build(3));
+    cluster.rollout_step(RolloutStep::RevertLosesValues);
+    cluster.step(DeployStep::Done(node(1)));
+    cluster.step(DeployStep::Failed("it crashed".into()));
+}
+
+#[test]
+fn a_failure_is_followed_by_a_checked_rollback_if_a_revert_could_lose_values() {
+    let mut cluster = Cluster::with(&[1, 2]);
+    fail_after_lossy_review(&mut cluster);
+    assert_eq!(cluster.offered(), [3, 3, 2]);
+    assert_eq!(cluster.directory.cause_of_rollback("a"), Some("it crashed"));
+    (1..=3).for_each(|host| cluster.step(DeployStep::Checked(node(host), BTreeMap::new())));
+    assert_eq!(cluster.offered(), [2; 3]);
+    (1..=3).for_each(|host| cluster.step(DeployStep::Done(node(host))));
+    cluster.deploy(Target::Previous);
+    assert_eq!(cluster.offered(), [1; 3]);
+    assert_eq!(cluster.directory.cause_of_rollback("a"), None);
+}
+
+#[test]
+fn a_refused_automatic_rollback_leaves_the_rollout_stopped() {
+    let mut cluster = Cluster::with(&[1, 2]);
+    fail_after_lossy_review(&mut cluster);
+    cluster.rollout_step(RolloutStep::RevertLosesValues);
+    cluster.step(DeployStep::Failed("a value would be lost".into()));
+    assert_eq!(cluster.offered(), [3, 3, 2]);
+    assert_eq!(cluster.directory.deployments()["a"].rollout, None);
+    cluster.deploy(build(4));
+    assert_eq!(cluster.offered(), [4; 3]);
+}
+
+#[test]
+fn a_failure_is_reverted_at_once_if_the_operator_has_accepted_a_loss() {
+    let mut cluster = Cluster::with(&[1, 2]);
+    cluster.options.allow_data_loss = true;
+    fail_after_lossy_review(&mut cluster);
+    assert_eq!(cluster.offered(), [2; 3]);
+    assert_eq!(cluster.directory.deployments()["a"].error.as_deref(), Some("it crashed"));
+}
+
 #[test]
 fn a_second_rollback_skips_what_was_rolled_back() {
     let mut cluster = Cluster::with(&[1, 2, 3]);

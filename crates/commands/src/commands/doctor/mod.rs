@@ -115,7 +115,7 @@ const fn heading(kind: ProblemKind) -> &'static str {
         ProblemKind::Fork => "fork",
         ProblemKind::NoLeader => "leader",
         ProblemKind::StoreUnavailable => "states",
-        ProblemKind::WorkerFailing | ProblemKind::BuildRefused => "worker",
+        ProblemKind::WorkerFailing | ProblemKind::BuildRefused | ProblemKind::RolloutStopped => "worker",
         ProblemKind::UnsavedStates => "unsaved states",
         ProblemKind::ChangesLost => "lost changes",
         ProblemKind::HostDown => "host",

@@ -94,7 +94,7 @@ impl Controller {
                 self.propose(step, Box::new(move |controller, _| controller.deployments.step_finished(&name)));
             }
         }
-        self.reporter.deployment_problems = self.deployments.problems(&fetches);
+        self.reporter.deployment_problems = self.deployments.problems(&directory, &fetches);
         self.report_registered();
     }
 }

@@ -15,7 +15,7 @@ use crate::{
 use odeon_cluster::{
     Directory,
     evacuation::BLOCKED_AFTER,
-    problems::host::{missing_build, outdated_deployment},
+    problems::host::{missing_build, outdated_deployment, stopped_rollout},
     rollout::HostRollout,
 };
 use odeon_convention::ConventionHandle;
@@ -57,12 +57,17 @@ impl Deployments {
     }
 
     /// Returns a problem for each deployment that needs rebuilding, or whose build this host cannot get.
-    pub(super) fn problems(&self, fetches: &Fetches) -> Vec<Problem> {
+    pub(super) fn problems(&self, directory: &Directory, fetches: &Fetches) -> Vec<Problem> {
         let problem = |(name, Deployment { rollout, .. }): (&String, &Deployment)| {
             let outdated = rollout.needs_rebuilding().map(|(_, why)| outdated_deployment(name, why));
             outdated.or_else(|| Some(missing_build(&self.host_name, name, &fetches.failure(rollout.awaited_build()?)?)))
         };
-        self.by_name.iter().filter_map(problem).collect()
+        let stopped = directory.deployments().iter().filter(|(_, record)| record.rollout.is_none());
+        let stopped = stopped.filter_map(|(name, _)| {
+            let (version, _) = directory.history_of(name)?.stopped.last()?;
+            Some(stopped_rollout(name, version.number))
+        });
+        self.by_name.iter().filter_map(problem).chain(stopped).collect()
     }
 
     /// Explains why a retired version keeps running, if the cause is an actor that cannot be saved.

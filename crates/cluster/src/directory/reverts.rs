@@ -1,0 +1,77 @@
+//! What follows a failed rollout if a revert would lose values that its version has stored.
+//!
+//! The hosts that have switched keep that version, and a rollback begins in the same step. It checks the stored states like any other
+//! rollback, so it is refused if one of them is affected.
+
+use super::Directory;
+use crate::rollout::has_switched;
+use odeon_protocol::{
+    deployment::{DeploymentRecord, RolloutHost, RolloutRecord, RolloutStage},
+    rollout::{DeploymentHistory, HistoryEntry, Revert, RolloutOutcome, RolloutTerms},
+};
+
+/// Takes the place of the operator in the terms of such a rollback. An operator's name always has that of a host.
+const AUTOMATIC: &str = "(automatic)";
+
+/// Lets the hosts that have switched keep the version of a rollout that ends. Returns whether there are any.
+pub(super) fn keep_switched(history: &mut DeploymentHistory, rollout: &RolloutRecord, terms: &RolloutTerms) -> bool {
+    let switched = (0..rollout.hosts.len()).filter(|at| has_switched(rollout, terms, *at));
+    let switched: Vec<_> = switched.map(|at| rollout.hosts[at].node).collect();
+    if switched.is_empty() {
+        return false;
+    }
+    history.stopped.retain_mut(|(_, hosts)| {
+        hosts.retain(|host| !switched.contains(host));
+        !hosts.is_empty()
+    });
+    history.stopped.push((rollout.version.clone(), switched));
+    true
+}
+
+impl Directory {
+    /// Returns why a rollout has failed, if the last rollout of the deployment is the rollback that has followed.
+    #[must_use]
+    pub fn cause_of_rollback(&self, name: &str) -> Option<&str> {
+        let [.., failed, last] = &self.history_of(name)?.entries[..] else { return None };
+        let RolloutOutcome::Failed(why) = &failed.outcome else { return None };
+        let is_automatic = last.terms.by == AUTOMATIC && last.attempt == self.deployments().get(name)?.attempts;
+        is_automatic.then_some(why)
+    }
+
+    /// Takes the record and the history after a step, and stops the rollout if that step has made it fail and a revert could lose values.
+    pub(super) fn stop_if_lossy(&self, name: &str, record: &mut DeploymentRecord, history: &mut DeploymentHistory) {
+        let Some(ended) = self.deployments().get(name).and_then(|before| before.rollout.as_ref()) else { return };
+        let is_lossy = |entry: &&HistoryEntry| {
+            let has_failed = entry.attempt == record.attempts && matches!(entry.outcome, RolloutOutcome::Failed(_));
+            let is_accepted = entry.terms.allow_data_loss || entry.terms.force;
+            has_failed && entry.revert == Revert::LosesValues && !is_accepted
+        };
+        let Some(HistoryEntry { terms, .. }) = history.entries.last().filter(is_lossy).cloned() else { return };
+        // A failed rollback of a stopped version returns to that version, and is not repeated.
+        if record.current.as_ref() == Some(&ended.version) || !keep_switched(history, ended, &terms) {
+            return;
+        }
+        let Some(rollback) = self.rollback_after(ended, record) else { return };
+        record.attempts += 1;
+        history.entries.push(HistoryEntry {
+            attempt: record.attempts,
+            version: rollback.version.clone(),
+            terms: RolloutTerms { is_rollback: true, by: AUTOMATIC.to_owned(), ..terms },
+            ..HistoryEntry::default()
+        });
+        record.rollout = Some(rollback);
+        record.error = None;
+        super::rollouts::trim(&mut history.entries, record);
+    }
+
+    /// Returns a rollout of the current version to those hosts of the failed one that are up.
+    fn rollback_after(&self, failed: &RolloutRecord, record: &DeploymentRecord) -> Option<RolloutRecord> {
+        // The directory does not know which hosts meet another requirement.
+        let version = record.current.clone().filter(|now| now.settings.requires == failed.version.settings.requires)?;
+        let up = failed.hosts.iter().filter_map(|host| self.member(host.node)).filter(|member| member.hosts_actors());
+        let stage = RolloutStage::Preparing;
+        let hosts = up.map(|of| RolloutHost { node: of.node, boot: of.boot, generation: of.generation, stage });
+        let hosts: Vec<_> = hosts.collect();
+        (!hosts.is_empty()).then(|| RolloutRecord { version, hosts, ..RolloutRecord::default() })
+    }
+}
