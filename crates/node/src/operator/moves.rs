@@ -2,7 +2,7 @@
 
 use super::OperatorService;
 use crate::host_query::MoveReport;
-use odeon_cluster::{HostView, Liveness, names::by_key};
+use odeon_cluster::{HostView, Liveness, directory::NameState, names::by_key};
 use odeon_convention::CALL_WAIT;
 use odeon_protocol::{
     Address, NodeId, Reason,
@@ -11,14 +11,18 @@ use odeon_protocol::{
     level::TIERS_LEVEL,
     peer::{Adoption, HostOrder, Intent, PeerReply, PeerRequest},
 };
-use odeon_store::KnownName;
+use odeon_store::{KnownName, StateKeeper};
 use odeon_sys::task::boxed;
 use parking_lot::Mutex;
 use serde::Deserialize;
 use std::{
     collections::BTreeMap,
     sync::{Arc, Weak},
+    time::Duration,
 };
+use tokio::time::{sleep, timeout};
+
+const START_POLL: Duration = Duration::from_millis(10);
 
 type Target = Mutex<NodeId>;
 
@@ -38,6 +42,14 @@ impl MoveTargets {
     }
 }
 
+/// Waits until the actor has started or has failed to.
+async fn until_started(states: &StateKeeper, name: &Arc<str>) {
+    while matches!(states.look_up(name).await, Ok(Some(KnownName::Recorded(record))) if record.state == NameState::Starting)
+    {
+        sleep(START_POLL).await;
+    }
+}
+
 impl OperatorService {
     /// Moves a named actor to a host, and returns when it has started there.
     pub(crate) async fn move_name(self, target: String, host: String) -> Result<Moved, Refusal> {
@@ -50,6 +62,7 @@ impl OperatorService {
         };
         let (to, convention, name, host) = (convention.host_named(&host)?, &convention, &name, &host);
         let (mut anew, latest) = (false, move_targets.set(name, to));
+        let mut has_waited = false;
         // The actor may stop or start by itself in the meantime.
         for attempt in 0..6 {
             let unknown = || {
@@ -70,6 +83,11 @@ impl OperatorService {
                         Err(why) if !matches!(why.reason, Reason::NoHost | Reason::Unsupported) => return Err(why),
                         _ => {}
                     }
+                }
+                // If the start fails, the next attempt returns the cause.
+                (Some(holder), _) if holder.node == to && record.state == NameState::Starting && !has_waited => {
+                    _ = timeout(CALL_WAIT, until_started(&states, name)).await;
+                    has_waited = true;
                 }
                 (Some(holder), _) if holder.node == to => {
                     return Ok(Moved { name: name.to_string(), host: host.clone(), epoch: record.epoch, anew });
