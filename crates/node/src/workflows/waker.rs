@@ -23,6 +23,7 @@ use odeon_cluster::{
 use odeon_protocol::{
     Failure, Reason,
     limits::{CLOCK_SKEW_MAX, WORK_STUCK},
+    state::StateSave,
 };
 use odeon_sys::task::boxed;
 use std::{
@@ -215,11 +216,11 @@ async fn wake(workflows: &Workflows, name: &Arc<str>) -> Result<(), Failure> {
             Some(save) if save.due().is_some() => Err(failure),
             _ => Ok(()),
         },
-        // The placeholder of a new actor is due while its first handler is slow.
-        Err(failure) if failure.reason == Reason::Deadline => match workflows.states.read(name.clone()).await? {
-            Some(save) if save.has_actor() => Err(failure),
-            _ => Ok(()),
+        // The placeholder of a new actor is due until its first message has succeeded, but nobody waits for that wake.
+        Err(failure) => match workflows.states.read(name.clone()).await {
+            Ok(save) if !save.as_ref().is_some_and(StateSave::has_actor) => Ok(()),
+            _ => Err(failure),
         },
-        outcome => outcome,
+        Ok(()) => Ok(()),
     }
 }
