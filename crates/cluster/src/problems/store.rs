@@ -19,16 +19,17 @@ pub fn problems(store: &StateStore) -> Vec<Problem> {
                 .collect();
         }
     };
-    let whole = (!store.hosts.is_empty() && (!store.available || store.awaits_import)).then(|| {
-        unavailable(format!("the states are {}", summary(store)), advice(store).as_deref().unwrap_or(CATCHES_UP))
-    });
+    let advice = advice(store);
+    let remedy = advice.as_deref().unwrap_or(CATCHES_UP);
+    let whole = (!store.hosts.is_empty() && (!store.available || store.awaits_import))
+        .then(|| unavailable(format!("the states are {}", summary(store)), remedy));
     let impaired = store.replicas.iter().filter(|replica| !replica.up || !replica.complete || replica.fault.is_some());
     let replicas = impaired.filter_map(|replica| {
         Some(Problem::new(
             ProblemKind::Replica,
             &replica.host,
             format!("the state replica on {}", problem(replica)?),
-            CATCHES_UP,
+            remedy,
         ))
     });
     whole.into_iter().chain(replicas).collect()
@@ -156,7 +157,8 @@ mod tests {
                 .unwrap()
                 .ends_with("9 states on h2 and the newer saves of the others by running `odeon state adopt h2`")
         );
-        assert_eq!(store.replicas.iter().filter_map(problem).count(), 2);
+        let found = problems(&StateStore::BuiltIn(store.clone()));
+        assert!(found.len() == 3 && found.iter().all(|problem| problem.remedy.contains("adopt h2")), "{found:?}");
         assert_eq!(advice(&StoreStatus { recoverable: true, ..store }), None);
     }
 }
