@@ -108,6 +108,20 @@ fn orders_pay_once_while_workers_and_hosts_are_killed() {
 }
 
 #[test]
+fn a_task_that_was_active_in_an_export_can_be_retried_just_after_the_import() {
+    let payments = Payments::start(600_000, 0);
+    let convention = start_orders(1, &payments, &[]);
+    let h1 = &convention.agents[0];
+    h1.ask("probe.order/a", "Pay", "{}");
+    wait_for("the first attempt", || (payments.state().calls > 0).then_some(()));
+    let file = h1.data.join("states.jsonl");
+    h1.json(&["state", "export", text(&file)]);
+    h1.json(&["state", "import", text(&file), "--replace"]);
+    (0..2).for_each(|_| says(&h1.odeon(&["tasks", "retry", "probe.order/a", "0"]), true, ""));
+    wait_for("the second attempt", || (payments.state().calls > 1).then_some(()));
+}
+
+#[test]
 fn a_failing_task_is_reported_and_can_be_retried_or_cancelled() {
     let payments = Payments::start(0, 100);
     let convention = start_orders(1, &payments, &[]);

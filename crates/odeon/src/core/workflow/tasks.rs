@@ -301,8 +301,9 @@ impl Workflow<'_> {
         if !self.state.record.tasks.contains_key(key) {
             return Err(self.unknown_task(key));
         }
+        // The start of the actor may just have begun an attempt, for example after an import.
         if self.state.task_attempts.contains_key(key) {
-            return Err(Error::Unsupported(format!("{}: the task {key:?} is already active", self.head.label())));
+            return Ok(());
         }
         let state = &mut *self.state;
         state.tasks.retry(&mut state.record, key, self.head.system.clock.now());
