@@ -32,7 +32,9 @@ pub(super) enum LockError {
     InUse,
     #[error("the folder has format {0}, but this program reads format {FORMAT}. Use a newer release of Odeon")]
     LaterFormat(u32),
-    #[error("the file `{FORMAT_FILE}` is damaged. Restore the folder from a backup")]
+    #[error(
+        "the file `{FORMAT_FILE}` is damaged. It has no states, so remove it, unless a newer release of Odeon has used the folder"
+    )]
     Damaged,
 }
 
@@ -110,5 +112,7 @@ mod tests {
         fs::write(folder.path().join("format"), "?").unwrap();
         assert!(matches!(FolderLock::acquire(folder.path()), Err(LockError::Damaged)));
         assert!(!folder.path().join(".lock").exists());
+        fs::remove_file(folder.path().join("format")).unwrap();
+        FolderLock::acquire(folder.path()).unwrap();
     }
 }
