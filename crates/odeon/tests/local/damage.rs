@@ -9,6 +9,8 @@ use std::{
     io::Write as _,
     ops::Range,
     path::{Path, PathBuf},
+    process::Command,
+    time::Duration,
 };
 use tempfile::{TempDir, tempdir};
 
@@ -89,12 +91,31 @@ async fn write_all(system: &System) -> Vec<bool> {
     acknowledged
 }
 
+/// Blocks the folder's thread until the returned pipe is dropped. The saves that arrive meanwhile then share the journal.
+async fn block_saves(system: &System, folder: &Path) -> fs::File {
+    let path = folder.join("damage.ledger%2fpipe.state");
+    assert!(Command::new("mkfifo").arg(&path).status().unwrap().success());
+    let reader = system.named::<Ledger>("pipe");
+    tokio::spawn(async move { reader.ask(Check).await.unwrap_err() });
+    let opened = tokio::task::spawn_blocking(move || {
+        let pipe = fs::OpenOptions::new().write(true).open(&path).unwrap();
+        fs::remove_file(path).unwrap();
+        pipe
+    });
+    opened.await.unwrap()
+}
+
 /// Returns the folder as a crash with a journal leaves it, and after a clean stop.
 async fn images() -> [Image; 2] {
     let folder = tempdir().unwrap();
     let files = || files_in(folder.path(), folder.path());
     let system = open(folder.path()).unwrap();
     for rounds in 1..200 {
+        let pipe = block_saves(&system, folder.path()).await;
+        tokio::spawn(async move {
+            tokio::time::sleep(Duration::from_millis(20)).await;
+            drop(pipe);
+        });
         assert_eq!(write_all(&system).await, [true; ACTORS]);
         let crashed = files();
         if rounds >= 6 && crashed.contains_key(Path::new("journal")) && crashed == files() {
