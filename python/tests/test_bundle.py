@@ -182,6 +182,17 @@ def test_processes_share_one_locked_folder_until_the_machine_restarts(space: Wor
     assert space.run(ODEON_UNPACK_DIR=str(folder)).isdigit()
 
 
+def test_only_a_damaged_folder_is_unpacked_again(space: Workspace) -> None:
+    write(space.app, {"app.py": "import os; print(7, os.stat(__file__).st_mtime_ns)"})
+    space.build("app.py")
+    folder = space.root / "unpacked" / "hash"
+    assert space.run(ODEON_UNPACK_DIR=str(folder)) == space.run(ODEON_UNPACK_DIR=str(folder))
+    script = folder / "app/app.py"
+    for damage in (lambda: script.write_text(script.read_text().replace("7", "6")), script.unlink):
+        damage()
+        assert space.run(ODEON_UNPACK_DIR=str(folder)).startswith("7 ")
+
+
 @pytest.mark.parametrize(
     ("files", "message"),
     [

@@ -22,6 +22,7 @@ import tempfile
 import types
 import venv
 import zipfile
+import zlib
 from pathlib import Path
 
 
@@ -44,16 +45,46 @@ def extract(bundle: Path, folder: Path) -> None:
             Path(archive.extract(entry, folder)).chmod((entry.external_attr >> 16) & 0o755)
 
 
+def is_intact(bundle: Path, folder: Path) -> bool:
+    """Returns whether every unpacked file has the checksum that the bundle records."""
+    with zipfile.ZipFile(bundle) as archive:
+        files = [entry for entry in archive.infolist() if not entry.is_dir()]
+    try:
+        return all(checksum(folder / entry.filename) == entry.CRC for entry in files)
+    except OSError:
+        return False
+
+
+def checksum(path: Path) -> int:
+    crc = 0
+    with path.open("rb") as file:
+        while block := file.read(1 << 20):
+            crc = zlib.crc32(block, crc)
+    return crc
+
+
+def is_unused(folder: Path) -> bool:
+    descriptor = os.open(folder, os.O_RDONLY)
+    try:
+        fcntl.flock(descriptor, fcntl.LOCK_EX | fcntl.LOCK_NB)
+    except BlockingIOError:
+        return False
+    finally:
+        os.close(descriptor)
+    return True
+
+
 def unpack_once(bundle: Path, folder: Path) -> None:
     folder.parent.mkdir(mode=0o700, exist_ok=True)
     locks = [lock(folder.parent, fcntl.LOCK_SH)]
     folder.mkdir(exist_ok=True)
-    lock(folder, fcntl.LOCK_SH)
     marker = folder / "complete"
     marker.touch()
     locks.append(lock(marker, fcntl.LOCK_EX))
-    # The files are not synced to disk, so they are trusted only until the machine restarts.
-    if marker.read_bytes() != boot_id():
+    is_first = is_unused(folder)
+    lock(folder, fcntl.LOCK_SH)
+    # The files and their bytecode are not synced to disk, so they are trusted only until the machine restarts.
+    if marker.read_bytes() != boot_id() or (is_first and not is_intact(bundle, folder)):
         remove_contents(folder)
         try:
             extract(bundle, folder)
