@@ -13,7 +13,7 @@ from typing import NamedTuple
 
 import pytest
 
-from hosts import BIN, ENVIRONMENT, TESTS, running, until
+from hosts import BIN, ENVIRONMENT, TESTS, dev_cluster, running, until
 
 # The new code runs and has the value.
 KEEPS = "keeps"
@@ -201,6 +201,30 @@ def test_the_plan_tries_an_upgrade_on_every_stored_state_and_saves_none():
         assert f"converted 2 stored states. {example}" in refused.stdout
         assert refused.returncode == 1 and "divided. This affects probe.account/bob." in refused.stderr
         assert json.loads(host.odeon("state", "show", "probe.account/ann").stdout) == {"cents": 300}
+
+
+def test_an_actor_does_not_start_in_a_version_that_would_drop_its_value(tmp_path):
+    def ask(message, **fields):
+        return cluster.run("ask", name, message, json.dumps(fields))
+
+    name, app = "probe.account/ann", shutil.copy(TESTS / "accounts.py", tmp_path)
+    with dev_cluster(hosts=2) as cluster, ThreadPoolExecutor(1) as pool:
+        cluster.odeon("deploy", "bank", app, "--", "account", "city")
+        assert ask("Pay", cents=5).returncode == 0
+        cluster.odeon("move", name, "h1")
+        canary = ["--canary=h1", "--trial=10m", "--", "account", "crashing"]
+        pool.submit(cluster.run, "deploy", "bank", app, *canary)
+        until(lambda: ask("Move", street="Via Appia").returncode == 0)
+        assert cluster.run("rollback", "bank").returncode == 6
+
+        moved = cluster.run("move", name, "h2")
+        assert moved.returncode != 0 and "`home.street` would be dropped" in moved.stderr, moved
+        assert until(lambda: balance_in(ask("Pay", cents=1))) == 6
+
+        cluster.odeon("deploy", "bank", app, "--", "account", "address")
+        cluster.odeon("move", name, "h2")
+        assert balance_in(ask("Pay", cents=1)) == 7
+        assert json.loads(cluster.run("state", "show", name).stdout)["home"] == {"city": "Rome", "street": "Via Appia"}
 
 
 def test_a_failed_rollout_is_not_reverted_if_that_would_drop_a_stored_value():

@@ -3,10 +3,10 @@
 //! The hosts that have switched keep that version, and a rollback begins in the same step. It checks the stored states like any other
 //! rollback, so it is refused if one of them is affected.
 
-use super::Directory;
+use super::{Directory, all_are};
 use crate::rollout::has_switched;
 use odeon_protocol::{
-    deployment::{DeploymentRecord, RolloutHost, RolloutRecord, RolloutStage},
+    deployment::{DeploymentRecord, RolloutHost, RolloutRecord, RolloutStage, WorkerVersion},
     rollout::{DeploymentHistory, HistoryEntry, Revert, RolloutOutcome, RolloutTerms},
 };
 
@@ -28,7 +28,28 @@ pub(super) fn keep_switched(history: &mut DeploymentHistory, rollout: &RolloutRe
     true
 }
 
+const fn accepts_loss(terms: &RolloutTerms) -> bool {
+    terms.allow_data_loss || terms.force
+}
+
 impl Directory {
+    /// Returns whether a worker of this version could lose values that another version has stored, without an operator's consent.
+    #[must_use]
+    pub fn may_lose_values(&self, name: &str, reader: &WorkerVersion) -> bool {
+        let Some(history) = self.history_of(name) else { return false };
+        let is_stopped = history.stopped.iter().any(|(version, _)| **version != *reader);
+        let rollout = self.deployments().get(name).and_then(|record| record.rollout.as_ref());
+        let Some((entry, rollout)) = self.running_entry(name).zip(rollout).filter(|(_, rollout)| !rollout.dry_run)
+        else {
+            return is_stopped;
+        };
+        let has_switched = all_are(&rollout.hosts, RolloutStage::Checked);
+        if *rollout.version == *reader {
+            return is_stopped && !(has_switched && accepts_loss(&entry.terms));
+        }
+        is_stopped || entry.revert == Revert::LosesValues && !accepts_loss(&entry.terms)
+    }
+
     /// Returns why a rollout has failed, if the last rollout of the deployment is the rollback that has followed.
     #[must_use]
     pub fn cause_of_rollback(&self, name: &str) -> Option<&str> {
@@ -43,8 +64,7 @@ impl Directory {
         let Some(ended) = self.deployments().get(name).and_then(|before| before.rollout.as_ref()) else { return };
         let is_lossy = |entry: &&HistoryEntry| {
             let has_failed = entry.attempt == record.attempts && matches!(entry.outcome, RolloutOutcome::Failed(_));
-            let is_accepted = entry.terms.allow_data_loss || entry.terms.force;
-            has_failed && entry.revert == Revert::LosesValues && !is_accepted
+            has_failed && entry.revert == Revert::LosesValues && !accepts_loss(&entry.terms)
         };
         let Some(HistoryEntry { terms, .. }) = history.entries.last().filter(is_lossy).cloned() else { return };
         // A failed rollback of a stopped version returns to that version, and is not repeated.
@@ -68,7 +88,12 @@ impl Directory {
     fn rollback_after(&self, failed: &RolloutRecord, record: &DeploymentRecord) -> Option<RolloutRecord> {
         // The directory does not know which hosts meet another requirement.
         let version = record.current.clone().filter(|now| now.settings.requires == failed.version.settings.requires)?;
-        let up = failed.hosts.iter().filter_map(|host| self.member(host.node)).filter(|member| member.hosts_actors());
+        let up = failed.hosts.iter().filter_map(|host| {
+            let member = self.member(host.node)?;
+            // A host loses its lease some time before it is declared dead.
+            let has_lost_lease = member.boot == host.boot && member.generation != host.generation;
+            (member.hosts_actors() && !has_lost_lease).then_some(member)
+        });
         let stage = RolloutStage::Preparing;
         let hosts = up.map(|of| RolloutHost { node: of.node, boot: of.boot, generation: of.generation, stage });
         let hosts: Vec<_> = hosts.collect();

@@ -52,8 +52,13 @@ pub fn outdated_deployment(name: &str, why: &str) -> Problem {
 /// Describes a deployment whose hosts could not be reverted.
 #[must_use]
 pub fn stopped_rollout(name: &str, version: u64) -> Problem {
-    let cause = format!("the rollout of {name} has stopped: the hosts that had switched still run version {version}");
-    let remedy = format!("See `odeon deployments {name}`. Deploy a corrected build, or run `odeon rollback {name}`");
+    let cause = format!(
+        "the rollout of {name} has stopped: the hosts that had switched still run version {version}, and actors that it has \
+         saved may not start on the others"
+    );
+    let remedy = format!(
+        "See `odeon deployments {name}`. Deploy a corrected build, or run `odeon rollback {name}`, which names the values that it would lose"
+    );
     Problem::new(ProblemKind::RolloutStopped, name, cause, remedy)
 }
 

@@ -205,7 +205,7 @@ fn check_value(details: &Details, written: &[u8], value: &[u8]) -> Option<Findin
     Some(findings)
 }
 
-fn check_fields(worker: &WorkerSchema, type_name: &str, fields: &[SavedField]) -> Option<Findings> {
+pub(super) fn check_fields(worker: &WorkerSchema, type_name: &str, fields: &[SavedField]) -> Option<Findings> {
     let saved: Vec<_> = fields.iter().map(SavedField::parsed).collect();
     let role = match first_route(worker.types.get(type_name)?.state.as_ref()?, &saved).ok()?.0 {
         Route::Direct => ValueRole::State,

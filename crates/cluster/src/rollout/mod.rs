@@ -10,6 +10,7 @@
 //! | `health` | which failures count against a new version |
 //! | `schema`, `plan`, `scan`, `layout`, `removed`, `renames`, `waiting` | what the new version will do to messages and to the stored states |
 //! | `details` | the same for parsed strings, sets and defaults, which shapes do not show |
+//! | `losses` | what one version would lose of one state |
 //! | `rows` | the same for the rows of tables |
 //! | `stored_messages` | the same for waiting reminders and deliveries, if no running version can be compared |
 //! | `upgrades` | the results of running the new version's upgrades on the stored states |
@@ -26,6 +27,7 @@ mod host;
 #[cfg(feature = "agent")]
 mod interpreter;
 mod layout;
+mod losses;
 mod plan;
 mod python;
 #[cfg(feature = "agent")]

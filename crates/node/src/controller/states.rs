@@ -1,7 +1,7 @@
 //! Saves and loads the states of this host's durable actors, and imports states. Only the holder of a name may access its
 //! state.
 
-use super::{Controller, admin::AdminReply, enqueue, types::Types};
+use super::{Controller, admin::AdminReply, deployments::LoadCheck, enqueue, types::Types};
 use odeon_cluster::{
     directory::Declaration,
     names::by_key,
@@ -47,11 +47,15 @@ fn declaration_of(name: &str, type_name: &str, exported: Option<&str>, types: &T
 }
 
 impl Controller {
-    pub(super) fn on_load_state(&self, process: WorkerId, request: u64, (name, epoch): (Arc<str>, u64)) {
+    pub(super) fn on_load_state(&mut self, process: WorkerId, request: u64, (name, epoch): (Arc<str>, u64)) {
         let router = self.parts.router.clone();
         let loaded = move |result| router.control(process, &FromAgent::StateLoaded { request, result });
         if let Err(why) = self.processes.check_load(&self.records, process, &name, epoch) {
             return loaded(Err(why));
+        }
+        let check = self.load_check(process, &name);
+        if matches!(check, LoadCheck::AwaitsSchema) {
+            return self.later(LOAD_POLL, move |controller| controller.on_load_state(process, request, (name, epoch)));
         }
         let metrics = self.parts.metrics.clone();
         let router = self.parts.router.clone();
@@ -64,6 +68,9 @@ impl Controller {
                 Ok(StateOutcome::Saved | StateOutcome::Read(_)) => None,
                 Err(why) => return loaded(Err(why)),
             };
+            if let Some(Err(why)) = state.as_ref().map(|state| check.check(&state.0)) {
+                return loaded(Err(why));
+            }
             let is_large = state.as_ref().is_some_and(|state| state.0.len() > LARGE_FRAME_BYTES);
             if is_large && (awaits_review || router.unread_bytes(process) > UNREAD_BYTES_MAX) {
                 return enqueue(&events, move |controller| controller.load_again(process, request, (name, epoch)));
@@ -79,7 +86,7 @@ impl Controller {
     }
 
     /// Repeats the load of a large state once its process can take it. Keeping such states until then could fill the agent's memory.
-    fn load_again(&self, process: WorkerId, request: u64, (name, epoch): (Arc<str>, u64)) {
+    fn load_again(&mut self, process: WorkerId, request: u64, (name, epoch): (Arc<str>, u64)) {
         let is_holder = self.processes.check_load(&self.records, process, &name, epoch).is_ok();
         let is_behind = self.parts.router.unread_bytes(process) > UNREAD_BYTES_MAX;
         if is_holder && (is_behind || self.processes.gate.is_undecided(process)) {

@@ -347,14 +347,14 @@ impl Rollout {
             };
             return Err(Error::StartFailed(format!("{name}: {error}. {outcome}{warning}")));
         }
-        let is_unreadable = |item: &PlanItem| item.severity == Severity::Incompatible;
-        let only_loses = now.plan.is_some_and(|items| {
-            items.iter().any(|item| item.severity == Severity::DataLoss) && !items.iter().any(is_unreadable)
-        });
-        let flag = if only_loses { "--allow-data-loss" } else { "--force" };
+        let flag = match now.plan.iter().flatten().map(|item| item.severity).min() {
+            Some(Severity::Incompatible) => " --force",
+            Some(Severity::DataLoss) => " --allow-data-loss",
+            _ => "",
+        };
         let text = format!(
             "{name}: {error}. The stopped version stays on {}, and the other hosts run {runs}. Deploy a version that reads the \
-             states of both, or run `odeon rollback {name} {flag}`",
+             states of both, or run `odeon rollback {name}{flag}`",
             stopped.join(", ")
         );
         Err(if self.is_rollback { Error::NoHost(text) } else { Error::StartFailed(text) })

@@ -2,7 +2,7 @@
 
 use super::records::{SchemaRecords, parse};
 use crate::{
-    rollout::{RenameRule, plan::first_route},
+    rollout::{RenameRule, losses::lost_value, plan::first_route},
     table::StoredTable,
 };
 use odeon_protocol::{
@@ -28,6 +28,9 @@ impl SchemaRecords {
                 "the current build has no field `{from}`, and `{to}` would start from its default. If the field was renamed, first \
                  deploy a build with `was`"
             ));
+        }
+        if let Some(loss) = lost_value(&schema, &fields, &saved, &found) {
+            return Some(format!("the current build would lose a value: {loss}"));
         }
         let detailed = self.detailed_fields(type_name).filter(|_| route == Route::Direct)?;
         let mut findings = Findings::default();

@@ -163,6 +163,19 @@ fn a_field_within_another_is_removed_only_if_it_is_purged() {
 }
 
 #[test]
+fn a_version_loses_a_nested_field_that_it_lacks_and_a_number_that_it_rounds() {
+    let loss = |own: &str, stored: &str, value: Vec<u8>| {
+        with_state(own).loss_in("t", &saved(Shape::Struct(fields(stored, ' ')), &[value.clone(), value]))
+    };
+    let float = |value: f64| postcard::to_stdvec(&value).unwrap();
+    assert_eq!(loss("n:{a}", "n:{a,b}", vec![1, 2]).as_deref(), Some("field `n.b` would be dropped"));
+    assert!(loss("n:f32", "n:f64", float(0.1)).unwrap().contains("rounded"));
+    assert_eq!(loss("n:f32", "n:f64", float(0.5)), None);
+    assert_eq!(loss("n:{a}", "n:{a,purged}", vec![1, 2]), None);
+    assert_eq!(loss("n", "n carried", vec![1]), None);
+}
+
+#[test]
 fn a_revert_is_lossy_if_the_running_version_would_drop_or_round_a_value() {
     for (old, new, is_lossy) in [("n:{a}", "n:{a,b}", true), ("n:f32", "n:f64", true), ("n:u32", "n:u64", false)] {
         assert_eq!(plan(old, new, old, 1).is_revert_lossy(), is_lossy, "{new}");

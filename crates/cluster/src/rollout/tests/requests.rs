@@ -249,6 +249,41 @@ fn a_refused_automatic_rollback_leaves_the_rollout_stopped() {
 }
 
 #[test]
+fn loads_are_checked_from_a_lossy_review_until_one_version_is_left_or_the_loss_is_accepted() {
+    let mut cluster = Cluster::with(&[1, 2]);
+    let old = cluster.directory.deployments()["a"].current.clone().unwrap();
+    let is_checked = |cluster: &Cluster| cluster.directory.may_lose_values("a", &old);
+    cluster.begin(build(3));
+    assert!(!is_checked(&cluster));
+    cluster.rollout_step(RolloutStep::RevertLosesValues);
+    assert!(is_checked(&cluster));
+    let new = cluster.directory.running_entry("a").unwrap().version.clone();
+    assert!(!cluster.directory.may_lose_values("a", &new));
+    cluster.step(DeployStep::Failed("it crashed".into()));
+    (1..=3).for_each(|host| cluster.step(DeployStep::Checked(node(host), BTreeMap::new())));
+    assert!(is_checked(&cluster), "an actor may have saved a value since the check of the rollback");
+    cluster.step(DeployStep::Failed("an actor does not start".into()));
+    assert!(is_checked(&cluster));
+    cluster.options.allow_data_loss = true;
+    cluster.begin(Target::Previous);
+    assert!(!is_checked(&cluster));
+    (1..=3).for_each(|host| cluster.step(DeployStep::Done(node(host))));
+    assert!(!is_checked(&cluster));
+}
+
+#[test]
+fn an_automatic_rollback_omits_a_host_that_has_lost_its_lease() {
+    let mut cluster = Cluster::with(&[1, 2]);
+    cluster.begin(build(3));
+    cluster.rollout_step(RolloutStep::RevertLosesValues);
+    let generation = cluster.directory.member(node(1)).unwrap().generation;
+    cluster.apply(|_, _| Command::LeaseLost { node: node(1), generation });
+    cluster.step(DeployStep::Failed("host h1 was lost".into()));
+    let rollback = cluster.directory.deployments()["a"].rollout.as_ref().unwrap();
+    assert_eq!(Vec::from_iter(rollback.hosts.iter().map(|host| host.node)), [node(2), node(3)]);
+}
+
+#[test]
 fn a_failure_is_reverted_at_once_if_the_operator_has_accepted_a_loss() {
     let mut cluster = Cluster::with(&[1, 2]);
     cluster.options.allow_data_loss = true;

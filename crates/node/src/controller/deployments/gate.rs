@@ -1,5 +1,6 @@
 //! Connects the [`BuildGate`](odeon_cluster::rollout::start::BuildGate) to the workers that no deployment has started.
 
+use super::Description;
 use crate::{
     controller::{Controller, processes::with_remedy},
     deployments::{schemas::WorkerReview, trials::StateTrials},
@@ -8,10 +9,10 @@ use crate::{
 use odeon_cluster::rollout::{WorkerSchema, start::Verdict};
 use odeon_protocol::{WorkerId, api::EventKind, control::FromAgent, deployment::ShapeSample};
 use odeon_sys::clock::unix_now;
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 use tracing::{error, warn};
 
-/// The number of the gate's request for a description. Those of a rollout begin at 1.
+/// The number of a request for a description outside a review. Those of a rollout begin at 1.
 pub(in crate::controller) const GATE_REQUEST: u64 = 0;
 /// The delay before a postponed review is repeated.
 const RETRY_DELAY: Duration = Duration::from_millis(500);
@@ -36,9 +37,12 @@ impl Controller {
     }
 
     pub(in crate::controller) fn on_described(&mut self, process: WorkerId, samples: Vec<ShapeSample>) {
-        let worker = self.processes.workers.get(&process).filter(|_| self.processes.gate.awaits_description(process));
-        let Some(worker) = worker else { return };
+        let Some(worker) = self.processes.workers.get_mut(&process) else { return };
         let schema = WorkerSchema::new(samples, &worker.types);
+        if !self.processes.gate.awaits_description(process) {
+            worker.description = Description::Known(Arc::new(schema));
+            return;
+        }
         let review = self.processes.gate.described(process, schema, &self.parts.schemas.records());
         if let Some(review) = review {
             self.run_review(review, false);

@@ -3,12 +3,14 @@
 mod actions;
 mod gate;
 mod grace;
+mod mixed;
 mod status;
 mod succession;
 mod table;
 mod units;
 
 pub(super) use gate::GATE_REQUEST;
+pub(super) use mixed::{Description, LoadCheck};
 pub(super) use table::Deployments;
 pub(super) use units::Service;
 

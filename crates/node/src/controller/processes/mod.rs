@@ -15,7 +15,7 @@ mod tiers;
 mod units;
 mod unsaved;
 
-use super::deployments::Service;
+use super::deployments::{Description, Service};
 use crate::workers::{Build, UnitOrder, WorkerLaunch};
 use counts::ReportedCounts;
 pub(super) use listings::ActorListings;
@@ -116,6 +116,7 @@ pub(super) struct WorkerProcess {
     /// The number of its deactivated actors. They are not included in `actors`.
     pub(super) deactivated: u64,
     pub(super) unsaved: Vec<UnsavedStates>,
+    pub(super) description: Description,
     /// The actors that an operator allows to lose their unsaved changes.
     pub(super) discard: Discard,
     pub(super) capabilities: Vec<(String, Value)>,
@@ -184,6 +185,7 @@ impl WorkerProcess {
             idle_types: Vec::new(),
             deactivated: 0,
             unsaved: Vec::new(),
+            description: Description::Unknown,
             discard: Discard::Nothing,
             capabilities: hello.capabilities.clone(),
             actors: 0,

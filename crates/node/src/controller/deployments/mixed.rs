@@ -1,0 +1,66 @@
+//! Keeps a worker from loading a state of which it would lose a value, while another version of its deployment runs too.
+
+use super::GATE_REQUEST;
+use crate::controller::Controller;
+use odeon_cluster::rollout::WorkerSchema;
+use odeon_protocol::{
+    Reason, WorkerId,
+    control::{FromAgent, Refusal},
+};
+use std::sync::Arc;
+
+/// The schema of a deployed worker. It is requested when a check first needs it.
+#[derive(Debug, Default)]
+pub(in crate::controller) enum Description {
+    #[default]
+    Unknown,
+    Requested,
+    Known(Arc<WorkerSchema>),
+}
+
+/// How the state of one actor is checked before its worker gets it.
+pub(in crate::controller) enum LoadCheck {
+    NotNeeded,
+    AwaitsSchema,
+    Against { schema: Arc<WorkerSchema>, type_name: Arc<str>, deployment: String },
+}
+
+impl LoadCheck {
+    pub(in crate::controller) fn check(&self, state: &[u8]) -> Result<(), Refusal> {
+        let Self::Against { schema, type_name, deployment } = self else { return Ok(()) };
+        let Some(loss) = schema.loss_in(type_name, state) else { return Ok(()) };
+        let text = format!(
+            "the version of {deployment} on this host would lose a value that another version has saved: {loss}. The actor \
+             can start when the rollout has finished. See `odeon deployments {deployment}`"
+        );
+        Err(Refusal::new(Reason::StartFailed, text))
+    }
+}
+
+impl Controller {
+    pub(in crate::controller) fn load_check(&mut self, process: WorkerId, name: &str) -> LoadCheck {
+        let Some(worker) = self.processes.workers.get_mut(&process) else { return LoadCheck::NotNeeded };
+        let Some(launch) = self.processes.units.get(&worker.unit).map(|unit| &unit.launch) else {
+            return LoadCheck::NotNeeded;
+        };
+        let is_needed = launch.version.as_ref().is_some_and(|version| {
+            self.parts.convention.directory(|directory| directory.may_lose_values(&launch.name, version))
+        });
+        let Some((_, record)) = is_needed.then(|| self.records.of_name(name).next()).flatten() else {
+            return LoadCheck::NotNeeded;
+        };
+        match &worker.description {
+            Description::Known(schema) => LoadCheck::Against {
+                schema: schema.clone(),
+                type_name: record.type_name.clone(),
+                deployment: launch.name.clone(),
+            },
+            Description::Requested => LoadCheck::AwaitsSchema,
+            Description::Unknown => {
+                worker.description = Description::Requested;
+                self.parts.router.control(process, &FromAgent::Describe { request: GATE_REQUEST });
+                LoadCheck::AwaitsSchema
+            }
+        }
+    }
+}
