@@ -173,14 +173,21 @@ impl Review {
             self.wait_for_first_host().await;
             return Err(ReviewError::PlanRefused(new.translate(&why)));
         }
-        let (is_reversible, type_names) = (plan.is_reversible(), new.type_names());
+        self.record_findings(&directory, &plan, &new).await?;
+        Ok(new)
+    }
+
+    /// Tells the directory what a revert has to know, and the former names of the types.
+    async fn record_findings(&self, directory: &Directory, plan: &Plan, new: &WorkerSchema) -> Result<(), ReviewError> {
+        let is_reversible = plan.is_reversible();
+        let type_names = new.type_names();
         if directory.running_entry(&self.name).is_some() && !(is_reversible && type_names.is_empty()) {
             self.record(RolloutStep::Reviewed { is_reversible, type_names }).await?;
         }
         if plan.is_revert_lossy() {
             self.record(RolloutStep::RevertLosesValues).await?;
         }
-        Ok(new)
+        Ok(())
     }
 
     async fn record(&self, step: RolloutStep) -> Result<(), ReviewError> {
