@@ -16,9 +16,11 @@ use std::cmp::Reverse;
 pub(crate) async fn run(client: &AgentClient, args: TasksArgs, as_json: bool) -> CommandOutcome {
     let (name, intervention, done) = match &args.command {
         None => return list(client, args, as_json).await,
-        Some(TaskCommand::Retry { name, key }) => {
-            (name, Intervention::RetryTask(key.as_str().into()), format!("the task {key:?} is being retried"))
-        }
+        Some(TaskCommand::Retry { name, key }) => (
+            name,
+            Intervention::RetryTask(key.as_str().into()),
+            format!("the task {key:?} starts now, unless an attempt is running"),
+        ),
         Some(TaskCommand::Cancel { name, key }) => {
             (name, Intervention::CancelTask(key.as_str().into()), format!("the task {key:?} was cancelled"))
         }

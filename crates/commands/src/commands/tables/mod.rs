@@ -22,8 +22,7 @@ use serde::Serialize;
 use serde_json::json;
 use std::fmt::Display;
 
-const REMEDY: &str =
-    "Restore a backup. To continue without those rows, run `odeon state export --skip-lost-rows` and import the result";
+const REMEDY: &str = "Restore a backup. To continue without those rows, run `odeon state export --skip-lost-rows` and import the result with `--replace`";
 
 /// Returns the pages of an actor: the latest ones, or those of a cut.
 pub(super) fn pages_of(client: &AgentClient, name: &str, type_name: &str, cut: Option<u64>) -> Pages {

@@ -33,7 +33,7 @@ pub(super) enum LockError {
     #[error("the folder has format {0}, but this program reads format {FORMAT}. Use a newer release of Odeon")]
     LaterFormat(u32),
     #[error(
-        "the file `{FORMAT_FILE}` is damaged. It has no states, so remove it, unless a newer release of Odeon has used the folder"
+        "the file `{FORMAT_FILE}` is damaged. Remove only the file `{FORMAT_FILE}` and keep all others, unless a newer release of Odeon has used the folder"
     )]
     Damaged,
 }
