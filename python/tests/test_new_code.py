@@ -217,9 +217,13 @@ def test_an_actor_does_not_start_in_a_version_that_would_drop_its_value(tmp_path
         until(lambda: ask("Move", street="Via Appia").returncode == 0)
         assert cluster.run("rollback", "bank").returncode == 6
 
+        assert "could lose its values" in cluster.run("move", name, "h2").stderr
+        assert balance_in(ask("Pay", cents=1)) == 6
+
+        cluster.odeon("stop", name)
+        until(lambda: cluster.odeon("names")[0]["state"] == "dormant")
         moved = cluster.run("move", name, "h2")
         assert moved.returncode != 0 and "`home.street` would be dropped" in moved.stderr, moved
-        assert until(lambda: balance_in(ask("Pay", cents=1))) == 6
 
         cluster.odeon("deploy", "bank", app, "--", "account", "address")
         cluster.odeon("move", name, "h2")

@@ -4,8 +4,12 @@
 //! rollback, so it is refused if one of them is affected.
 
 use super::{Directory, all_are};
-use crate::rollout::has_switched;
+use crate::{
+    HostView,
+    rollout::{DeployDuty, has_switched},
+};
 use odeon_protocol::{
+    NodeId,
     deployment::{DeploymentRecord, RolloutHost, RolloutRecord, RolloutStage, WorkerVersion},
     rollout::{DeploymentHistory, HistoryEntry, Revert, RolloutOutcome, RolloutTerms},
 };
@@ -33,6 +37,26 @@ const fn accepts_loss(terms: &RolloutTerms) -> bool {
 }
 
 impl Directory {
+    /// Returns whether any rollout is running or has stopped.
+    #[must_use]
+    pub fn has_unfinished_rollout(&self) -> bool {
+        let has_stopped = |name: &str| self.history_of(name).is_some_and(|history| !history.stopped.is_empty());
+        self.deployments().iter().any(|(name, record)| record.rollout.is_some() || has_stopped(name))
+    }
+
+    /// Returns the hosts whose version could lose values that `writer` has stored.
+    #[must_use]
+    pub fn hosts_behind(&self, name: &str, writer: &WorkerVersion, hosts: &[HostView]) -> Vec<NodeId> {
+        if self.deployments().get(name).is_none_or(|record| record.current.as_deref() == Some(writer)) {
+            return Vec::new();
+        }
+        let is_behind = |host: &&HostView| {
+            let offered = DeployDuty::of(self, name, host.node, &host.capabilities).offered;
+            offered.is_some_and(|reader| *reader != *writer && self.may_lose_values(name, &reader))
+        };
+        hosts.iter().filter(is_behind).map(|host| host.node).collect()
+    }
+
     /// Returns whether a worker of this version could lose values that another version has stored, without an operator's consent.
     #[must_use]
     pub fn may_lose_values(&self, name: &str, reader: &WorkerVersion) -> bool {

@@ -53,7 +53,7 @@ pub fn outdated_deployment(name: &str, why: &str) -> Problem {
 #[must_use]
 pub fn stopped_rollout(name: &str, version: u64) -> Problem {
     let cause = format!(
-        "the rollout of {name} has stopped: the hosts that had switched still run version {version}, and actors that it has \
+        "the rollout of {name} has stopped: any host that had switched keeps version {version}, and actors that it has \
          saved may not start on the others"
     );
     let remedy = format!(

@@ -111,7 +111,18 @@ pub fn respond(directory: &Directory, hosts: &[HostView], request: &Request<'_>)
             );
             return Err(refusal(Reason::NoHost, text));
         }
-        Target::Previous => previous(directory, name, &record)?,
+        Target::Previous => {
+            let earlier = previous(directory, name, &record)?;
+            if options.allow_data_loss && !options.dry_run && has_just_accepted_loss(directory, name) {
+                let text = format!(
+                    "{name} has already been rolled back with --allow-data-loss, and another rollback could lose other values. \
+                     To go back further, add `--to {}`",
+                    earlier.number
+                );
+                return Err(refusal(Reason::NoHost, text));
+            }
+            earlier
+        }
         Target::Version(number) => numbered(directory, name, number)?,
     };
     let mut version = WorkerVersion {
@@ -125,6 +136,7 @@ pub fn respond(directory: &Directory, hosts: &[HostView], request: &Request<'_>)
         changes.insert(0, format!("rolls back to version {}", base.number));
     }
     changes.extend(stopped.iter().map(|(version, _)| format!("replaces the stopped version {}", version.number)));
+    changes.dedup();
     // The first host compares the new version with the one that it runs.
     let first = request.canary.or_else(|| stopped.iter().flat_map(|(_, hosts)| hosts).copied().next());
     let chosen = choose_hosts(hosts, &version, first, request.canary.is_some())?;
@@ -191,6 +203,12 @@ fn rollout(directory: &Directory, options: &DeployRequest, announcement: &Announ
 
 fn entries<'a>(directory: &'a Directory, name: &str) -> impl Iterator<Item = &'a HistoryEntry> {
     directory.history_of(name).into_iter().flat_map(|history| history.entries.iter().rev())
+}
+
+/// Returns whether the last finished rollout was a rollback that accepted a loss, so that the same command would be a repetition.
+fn has_just_accepted_loss(directory: &Directory, name: &str) -> bool {
+    let last = entries(directory, name).find(|entry| entry.outcome == RolloutOutcome::Deployed);
+    last.is_some_and(|entry| entry.terms.is_rollback && entry.terms.allow_data_loss)
 }
 
 /// Returns the newest version that differs from the current one, and from every version that was rolled back since it ran.

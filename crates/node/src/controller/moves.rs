@@ -63,7 +63,15 @@ impl Controller {
         let mut not = self.evacuation.moves.avoided(now());
         not.retain(|_| to.is_none());
         not.insert(self.here.node);
-        self.placer.choose(&HostRequest::new(spec, not), hosts, &self.processes)
+        let Some(behind) = self.hosts_behind(serial, hosts) else {
+            return self.placer.choose(&HostRequest::new(spec, not), hosts, &self.processes);
+        };
+        not.extend(behind);
+        self.placer.choose(&HostRequest::new(spec, not), hosts, &self.processes).map_err(|_| {
+            let text = "it runs a version that is not on all hosts, and the earlier version could lose its values. Finish \
+                        the rollout or roll it back first. See `odeon deployments`";
+            Refusal::new(Reason::NoHost, text)
+        })
     }
 
     fn poll_moves(&mut self) {

@@ -3,10 +3,11 @@
 use odeon_cluster::{Directory, rollout::HostStatus};
 use odeon_convention::ConventionHandle;
 use odeon_protocol::{
-    Reason,
+    NodeId, Reason,
     api::{Deployment, DeploymentHost, Rollout, RolloutSettings},
     control::Refusal,
     deployment::{DeploymentRecord, RolloutStage},
+    directory::Standing,
     erase::CollectTree,
     level::STATES_LEVEL,
     peer::HostOrder,
@@ -47,7 +48,8 @@ pub(crate) async fn list(convention: ConventionHandle) -> Result<Vec<Deployment>
     let entry = |(name, record): (&String, &std::sync::Arc<DeploymentRecord>)| {
         let stopped =
             directory.history_of(name).into_iter().flat_map(|history| &history.stopped).flat_map(|(_, hosts)| hosts);
-        let stopped_on = stopped.map(|host| convention.host_name(*host)).collect();
+        let is_member = |host: &&NodeId| directory.member(**host).is_some_and(|member| member.standing == Standing::In);
+        let stopped_on = stopped.filter(is_member).map(|host| convention.host_name(*host)).collect();
         let dry_run = directory.is_last_rollout_dry(name);
         let rollback_cause = directory.cause_of_rollback(name).map(str::to_owned);
         Deployment { dry_run, stopped_on, rollback_cause, ..deployment_entry(name, record, &reports) }

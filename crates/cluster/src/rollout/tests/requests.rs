@@ -259,16 +259,29 @@ fn loads_are_checked_from_a_lossy_review_until_one_version_is_left_or_the_loss_i
     assert!(is_checked(&cluster));
     let new = cluster.directory.running_entry("a").unwrap().version.clone();
     assert!(!cluster.directory.may_lose_values("a", &new));
+    let hosts = [1, 2, 3].map(|number| HostView { node: node(number), ..HostView::default() });
+    assert_eq!(cluster.directory.hosts_behind("a", &new, &hosts), [node(2), node(3)]);
+    assert_eq!(cluster.directory.hosts_behind("a", &old, &hosts), []);
     cluster.step(DeployStep::Failed("it crashed".into()));
     (1..=3).for_each(|host| cluster.step(DeployStep::Checked(node(host), BTreeMap::new())));
     assert!(is_checked(&cluster), "an actor may have saved a value since the check of the rollback");
     cluster.step(DeployStep::Failed("an actor does not start".into()));
-    assert!(is_checked(&cluster));
+    assert!(is_checked(&cluster) && cluster.directory.has_unfinished_rollout());
     cluster.options.allow_data_loss = true;
     cluster.begin(Target::Previous);
     assert!(!is_checked(&cluster));
     (1..=3).for_each(|host| cluster.step(DeployStep::Done(node(host))));
-    assert!(!is_checked(&cluster));
+    assert!(!is_checked(&cluster) && !cluster.directory.has_unfinished_rollout());
+}
+
+#[test]
+fn a_repeated_rollback_does_not_accept_a_second_loss() {
+    let mut cluster = Cluster::with(&[1, 2, 3]);
+    cluster.options.allow_data_loss = true;
+    cluster.deploy(Target::Previous);
+    assert!(cluster.respond(Target::Previous).unwrap_err().ends_with("add `--to 1`"));
+    cluster.deploy(Target::Version(1));
+    assert_eq!(cluster.offered(), [1; 3]);
 }
 
 #[test]

@@ -2,9 +2,9 @@
 
 use super::GATE_REQUEST;
 use crate::controller::Controller;
-use odeon_cluster::rollout::WorkerSchema;
+use odeon_cluster::{HostView, rollout::WorkerSchema};
 use odeon_protocol::{
-    Reason, WorkerId,
+    NodeId, Reason, Serial, WorkerId,
     control::{FromAgent, Refusal},
 };
 use std::sync::Arc;
@@ -31,13 +31,22 @@ impl LoadCheck {
         let Some(loss) = schema.loss_in(type_name, state) else { return Ok(()) };
         let text = format!(
             "the version of {deployment} on this host would lose a value that another version has saved: {loss}. The actor \
-             can start when the rollout has finished. See `odeon deployments {deployment}`"
+             can start on hosts whose version keeps that value. See `odeon deployments {deployment}`"
         );
         Err(Refusal::new(Reason::StartFailed, text))
     }
 }
 
 impl Controller {
+    /// Returns the hosts to which a durable actor must not move, because their version could lose its values.
+    pub(in crate::controller) fn hosts_behind(&self, serial: Serial, hosts: &[HostView]) -> Option<Vec<NodeId>> {
+        let record = self.records.get(&serial).filter(|record| record.is_durable(&self.processes.workers))?;
+        let launch = &self.processes.units.get(&self.processes.workers.get(&record.worker)?.unit)?.launch;
+        let version = launch.version.as_ref()?;
+        let behind = self.parts.convention.directory(|directory| directory.hosts_behind(&launch.name, version, hosts));
+        (!behind.is_empty()).then_some(behind)
+    }
+
     pub(in crate::controller) fn load_check(&mut self, process: WorkerId, name: &str) -> LoadCheck {
         let Some(worker) = self.processes.workers.get_mut(&process) else { return LoadCheck::NotNeeded };
         let Some(launch) = self.processes.units.get(&worker.unit).map(|unit| &unit.launch) else {

@@ -68,12 +68,11 @@ fn eligible(convention: &ConventionHandle, hosts: &[HostView], type_name: &str, 
 
 /// Returns why this host begins no moves now.
 fn pause_reason(convention: &ConventionHandle, evacuation: &Evacuation, watched: &Watched) -> Option<&'static str> {
-    let is_rolling_out =
-        convention.directory(|directory| directory.deployments().values().any(|record| record.rollout.is_some()));
+    let is_rolling_out = convention.directory(odeon_cluster::Directory::has_unfinished_rollout);
     let reasons = [
         (evacuation.is_draining(), "it is draining"),
         (is_alone(convention) || watched.names_are_lost, "it has no lease"),
-        (is_rolling_out, "a rollout is in progress"),
+        (is_rolling_out, "a rollout is in progress or has stopped"),
     ];
     reasons.into_iter().find_map(|(applies, reason)| applies.then_some(reason))
 }
