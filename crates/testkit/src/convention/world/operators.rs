@@ -21,6 +21,8 @@ use serde_json::Value;
 use std::{collections::BTreeMap, time::Duration};
 
 const ACTIONS: u32 = 14;
+/// The time for every actor to commit its first change.
+const FIRST_SAVES_MS: u64 = 1000;
 
 /// The world with the operator's own state.
 struct Operator<'a> {
@@ -41,6 +43,8 @@ impl ConventionWorld {
         self.until_savers_answer()?;
         let mut operator =
             Operator { world: self, hot_keys: Vec::new(), watch: ReplicaWatch::default(), old_disks: BTreeMap::new() };
+        // An actor with `within` is deleted again if a crash loses its first save, and OP-2 assumes that nothing is deleted.
+        operator.pass(FIRST_SAVES_MS)?;
         for _ in 0..ACTIONS {
             operator.act()?;
         }
