@@ -41,6 +41,10 @@ impl Directory {
             return Err(Denied::StatesMoved);
         }
         match command {
+            // The leader has planned this move before it learned that the host leaves.
+            ReplicaCommand::Move { to, .. } if to.iter().any(|node| self.is_retiring(*node) && !view.has(*node)) => {
+                return Err(Denied::StatesMoved);
+            }
             ReplicaCommand::Move { to, .. } => begin_move(&mut view, self.check_replica_hosts(to)?),
             ReplicaCommand::Filled { node, .. } => note_filled(&mut view, *node)?,
             ReplicaCommand::Fence { node, .. } => {
@@ -230,6 +234,15 @@ mod tests {
         directory.apply(&Command::Evict { node: node(2) });
         move_to(&mut directory, &[1, 3], &[]);
         assert_eq!(directory.history(0, 0, node(2)).watermark, None);
+    }
+
+    #[test]
+    fn a_host_that_retires_gets_no_replica() {
+        let mut directory = four();
+        apply(&mut directory, |_| ReplicaCommand::Retire { node: node(4), by: Some((node(2), boot(1))) });
+        let answer = apply(&mut directory, |number| ReplicaCommand::Move { number, to: vec![node(4)] });
+        assert_eq!(answer, Answer::Denied(Denied::StatesMoved));
+        assert_eq!(apply(&mut directory, |number| ReplicaCommand::Move { number, to: vec![node(3)] }), Answer::Done);
     }
 
     #[test]

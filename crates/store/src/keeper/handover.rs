@@ -61,12 +61,15 @@ impl StateKeeper {
             let (view, health) = observe::health(convention).await;
             match obstacle(convention, &view, &health, node) {
                 // Waiting would not help, and this host is not what the store depends on.
-                Some(_) if !view.has(node) || !is_member || is_empty(&view, &health, node) => return Ok(()),
-                Some(why) if was_clear.elapsed() >= OBSTACLE_LASTS => return Err(refuse(why)),
-                Some(_) => {}
+                Some(_) if is_retiring && !view.has(node) || !is_member || is_empty(&view, &health, node) => {
+                    return Ok(());
+                }
+                Some(why) if view.has(node) && was_clear.elapsed() >= OBSTACLE_LASTS => return Err(refuse(why)),
+                Some(_) if view.has(node) => {}
                 None if is_retiring && is_settled(&view, &health, node) => return Ok(()),
                 None if is_retiring => was_clear = Instant::now(),
-                None => {
+                // A host without a replica has to retire too, because the leader may be about to give it one.
+                _ => {
                     let by = Some((convention.me(), convention.boot()));
                     match convention.propose(Command::Replicas(ReplicaCommand::Retire { node, by })).await {
                         Err(ProposeError::Denied(Denied::HostsBehind { .. })) if can_spare(&view, &health, node) => {
