@@ -113,14 +113,7 @@ pub fn respond(directory: &Directory, hosts: &[HostView], request: &Request<'_>)
         }
         Target::Previous => {
             let earlier = previous(directory, name, &record)?;
-            if options.allow_data_loss && !options.dry_run && has_just_accepted_loss(directory, name) {
-                let text = format!(
-                    "{name} has already been rolled back with --allow-data-loss, and another rollback could lose other values. \
-                     To go back further, add `--to {}`",
-                    earlier.number
-                );
-                return Err(refusal(Reason::NoHost, text));
-            }
+            refuse_second_loss(directory, options, earlier.number)?;
             earlier
         }
         Target::Version(number) => numbered(directory, name, number)?,
@@ -205,10 +198,19 @@ fn entries<'a>(directory: &'a Directory, name: &str) -> impl Iterator<Item = &'a
     directory.history_of(name).into_iter().flat_map(|history| history.entries.iter().rev())
 }
 
-/// Returns whether the last finished rollout was a rollback that accepted a loss, so that the same command would be a repetition.
-fn has_just_accepted_loss(directory: &Directory, name: &str) -> bool {
+/// Refuses a rollback that accepts a loss just after another one has, because the command may have been repeated by mistake.
+fn refuse_second_loss(directory: &Directory, options: &DeployRequest, target: u64) -> Result<(), Refusal> {
+    let name = &options.name;
     let last = entries(directory, name).find(|entry| entry.outcome == RolloutOutcome::Deployed);
-    last.is_some_and(|entry| entry.terms.is_rollback && entry.terms.allow_data_loss)
+    let has_accepted_loss = last.is_some_and(|entry| entry.terms.is_rollback && entry.terms.allow_data_loss);
+    if !has_accepted_loss || !options.allow_data_loss || options.dry_run {
+        return Ok(());
+    }
+    let text = format!(
+        "{name} has already been rolled back with --allow-data-loss, and another rollback could lose other values. To go \
+         back further, add `--to {target}`"
+    );
+    Err(refusal(Reason::NoHost, text))
 }
 
 /// Returns the newest version that differs from the current one, and from every version that was rolled back since it ran.
