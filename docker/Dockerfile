@@ -1,7 +1,7 @@
 # Builds Odeon and the poll example from source. Works with the legacy builder and with BuildKit.
 #   docker build -f docker/Dockerfile -t odeon .
 # To use other base images, pass --build-arg BUILD_BASE=… --build-arg RUN_BASE=…
-ARG BUILD_BASE=rust:1.95-bookworm
+ARG BUILD_BASE=rust:1.100-bookworm
 ARG RUN_BASE=scratch
 
 FROM ${BUILD_BASE} AS build

@@ -56,7 +56,6 @@ impl Game {
     }
 
     /// Ends the load, checks that no score was counted twice, and returns the `probe.Played` report.
-    #[expect(clippy::print_stdout, reason = "the test reports its measurements on stdout")]
     pub(crate) fn finish(self, convention: &Convention, what: &str) -> Value {
         self.await_progress(convention);
         let played = self.ask(convention, "Finish", "{}");

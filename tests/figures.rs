@@ -1,6 +1,5 @@
 //! Measures the figures of `docs/benchmarks.md` on states and deployments. The only assertion is that all requests are
 //! accounted for.
-#![expect(clippy::print_stdout, reason = "the test reports its measurements on stdout")]
 
 use crate::{
     boards::{self, Game, worker},

@@ -102,7 +102,6 @@ fn load<'a>(agents: impl Iterator<Item = &'a Agent>, words: &str) -> Child {
 
 /// Returns the numbers of failed requests, and of responses that were counted without a 201 reply. No acknowledged
 /// response may be missing.
-#[expect(clippy::print_stdout, reason = "the test reports its measurements on stdout")]
 fn ledger(load: Child) -> (u64, u64) {
     let measured: Value = serde_json::from_slice(&load.wait_with_output().expect("it ends").stdout).expect("JSON");
     println!("{measured}");

@@ -1,6 +1,4 @@
 //! Measures clusters of 10, 30 and 100 real agents. `.ci/long scale` runs it in a network namespace, whose loopback counters are the traffic.
-#![expect(clippy::print_stdout, reason = "the test reports its measurements on stdout")]
-#![expect(clippy::unwrap_used, reason = "a test's helpers may fail it")]
 
 use crate::{
     boards, deployments,

@@ -1,7 +1,5 @@
 //! Rules of the code base that the compiler does not know: which crate may see which, and what stays out of where.
 
-#![expect(clippy::unwrap_used, reason = "a rule that cannot be checked is broken")]
-
 use serde_json::Value;
 use std::{
     collections::BTreeSet,

@@ -26,26 +26,37 @@ pub(super) fn counter() -> &'static Path {
 
 /// Compiles the crate in the machine's current directory to `folder/counter`.
 fn compile(machine: &Machine, folder: &Path, flags: &[&str]) {
-    let libraries = executable("odeon").with_file_name("deps");
+    let packages = executable("odeon").with_file_name("build");
     fs::create_dir_all(folder).expect("a directory for the executable");
     let mut rustc = machine.command("rustc --edition 2024 src/main.rs --crate-name counter -D warnings");
     rustc.env("CARGO_CRATE_NAME", "counter").args(flags).arg("--out-dir").arg(folder);
-    rustc.arg(format!("-Ldependency={}", libraries.display()));
+    for output in entries(&packages).flat_map(|package| outputs(&package)) {
+        rustc.arg(format!("-Ldependency={}", output.display()));
+    }
     for name in ["odeon", "tokio"] {
-        rustc.arg(format!("--extern={name}={}", newest_library(&libraries, name).display()));
+        let library = newest_library(&packages.join(name));
+        for extension in ["rlib", "rmeta"] {
+            rustc.arg(format!("--extern={name}={}", library.with_extension(extension).display()));
+        }
     }
     let ran = rustc.output().expect("rustc starts");
     assert!(ran.status.success(), "{}", String::from_utf8_lossy(&ran.stderr));
 }
 
-fn newest_library(folder: &Path, name: &str) -> PathBuf {
-    let files = fs::read_dir(folder).expect("target/PROFILE/deps").map(|file| file.expect("a file"));
-    let compiled = files.filter(|file| {
-        let file = file.file_name().into_string().unwrap_or_default();
-        file.starts_with(&format!("lib{name}-")) && file.ends_with(".rlib")
-    });
-    let newest = compiled.max_by_key(|file| file.metadata().and_then(|data| data.modified()).expect("its time"));
-    newest.expect("the tests are built with it").path()
+fn entries(folder: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+    fs::read_dir(folder).into_iter().flatten().map(|entry| entry.expect("an entry").path())
+}
+
+/// Returns the output folder of each build of a package.
+fn outputs(package: &Path) -> impl Iterator<Item = PathBuf> + use<> {
+    entries(package).map(|build| build.join("out"))
+}
+
+fn newest_library(package: &Path) -> PathBuf {
+    let files = outputs(package).flat_map(|output| entries(&output));
+    let libraries = files.filter(|file| file.extension().is_some_and(|extension| extension == "rlib"));
+    let newest = libraries.max_by_key(|file| file.metadata().and_then(|data| data.modified()).expect("its time"));
+    newest.expect("the tests are built with it")
 }
 
 /// Runs a command whose comment says what it prints.

@@ -1,5 +1,4 @@
 //! Measures the dashboard with 100,000 actors, for `docs/benchmarks.md`.
-#![expect(clippy::print_stdout, reason = "the test reports its measurements on stdout")]
 
 use super::{Browser, Dashboard, PAGES};
 use crate::{

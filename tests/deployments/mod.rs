@@ -1,5 +1,4 @@
 //! Tests `odeon deploy` and the related commands under load, with bad input, and while processes are killed.
-#![expect(clippy::print_stdout, reason = "the test reports its screens and measurements on stdout")]
 
 mod incidents;
 mod scan;

@@ -32,9 +32,10 @@ pub(crate) const PATIENCE: Duration = Duration::from_secs(30);
 /// Returns the path of a program that was built with the same profile as this test, or of the one in the folder
 /// `ODEON_BUILT`.
 pub(crate) fn executable(name: &str) -> PathBuf {
-    // target/PROFILE/deps/scenarios-… → target/PROFILE
+    // target/PROFILE/build/odeon-tests/HASH/out/scenarios-… → target/PROFILE
     let own = std::env::current_exe().expect("the test has a path");
-    let beside = own.parent().and_then(Path::parent).expect("target/PROFILE/deps");
+    let beside =
+        own.ancestors().find(|folder| folder.ends_with("build")).and_then(Path::parent).expect("target/PROFILE");
     let path = std::env::var_os("ODEON_BUILT").map_or_else(|| beside.to_owned(), PathBuf::from).join(name);
     assert!(path.exists(), "{} is missing. Run `cargo build --bins` with the profile of this test", path.display());
     path

@@ -1,5 +1,4 @@
 //! Watches, topics, streams and remote clients on real hosts.
-#![expect(clippy::unwrap_used, reason = "a test's helpers may fail it")]
 
 mod chat;
 mod fan_out;

@@ -30,7 +30,6 @@ mod walls;
 mod world;
 
 /// Prints what a scenario measured.
-#[expect(clippy::print_stdout, reason = "the scenarios report their measurements on stdout")]
 fn figures(line: &str) {
     println!("\n  {line}");
 }

@@ -1,5 +1,4 @@
 //! Many actors fill their tables at the same moment. The memory of the agent must not depend on their number.
-#![expect(clippy::print_stdout, reason = "the test reports its measurements on stdout")]
 
 use super::*;
 use crate::harness::status_of;

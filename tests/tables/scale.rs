@@ -1,5 +1,4 @@
 //! Measures one table on three hosts while it grows to ten million rows. `docs/benchmarks.md` has the figures.
-#![expect(clippy::print_stdout, reason = "the test reports its measurements on stdout")]
 
 use super::*;
 use crate::{harness::status_of, postgres::server::Postgres};

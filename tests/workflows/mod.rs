@@ -1,5 +1,4 @@
 //! Deliveries, reminders, tasks, idempotency keys and deletion on real processes. `.ci/long workflows` runs the tests in `scale`.
-#![expect(clippy::print_stdout, reason = "the test reports its measurements on stdout")]
 
 pub(crate) mod clients;
 mod operations;

@@ -33,7 +33,6 @@ use std::{
 const SHUTDOWN_WAIT: Duration = Duration::from_secs(1);
 
 /// Runs the command in the arguments of this process.
-#[must_use]
 pub fn main() -> ExitCode {
     let matches = without_empty_variables(args::help::command()).get_matches();
     let cli = Cli::from_arg_matches(&matches).unwrap_or_else(|error| error.exit());

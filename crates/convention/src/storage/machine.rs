@@ -112,19 +112,13 @@ impl SharedMachine {
     }
 
     /// Writes a snapshot to disk, `at_once` parts at a time.
-    pub(super) async fn keep(
-        &self,
-        about: &SnapshotMeta,
-        directory: &Directory,
-        at_once: usize,
-    ) -> Result<(), StorageError> {
-        let failed = |error| StorageIOError::write_snapshot(Some(about.signature()), &error);
+    pub(super) async fn keep(&self, about: &SnapshotMeta, directory: &Directory, at_once: usize) -> io::Result<()> {
         let mut parts = SnapshotPart::all(about, directory).peekable();
         while parts.peek().is_some() {
             let begin = |part| self.store.begin(|done| Write::Part { part, done });
-            let begun: Vec<_> = parts.by_ref().take(at_once).map(begin).collect::<io::Result<_>>().map_err(failed)?;
+            let begun: Vec<_> = parts.by_ref().take(at_once).map(begin).collect::<io::Result<_>>()?;
             for written in begun {
-                Store::end(written).await.map_err(failed)?;
+                Store::end(written).await?;
             }
         }
         let mut machine = self.machine.write();
@@ -167,7 +161,7 @@ impl RaftStateMachine<TypeConfig> for SharedMachine {
     async fn install_snapshot(&mut self, about: &SnapshotMeta, directory: Box<Directory>) -> Result<(), StorageError> {
         self.machine.write().restore(about, (*directory).clone());
         // Raft waits until the snapshot is on disk.
-        self.keep(about, &directory, INSTALLED_AT_ONCE).await?;
+        self.keep(about, &directory, INSTALLED_AT_ONCE).await.map_err(|error| write_failed(about, &error))?;
         announce(&self.version, self.machine.read().directory.version());
         Ok(())
     }
@@ -191,9 +185,13 @@ impl RaftSnapshotBuilder<TypeConfig> for SharedMachine {
             };
             (meta, machine.directory.clone())
         };
-        self.keep(&meta, &directory, 1).await?;
+        self.keep(&meta, &directory, 1).await.map_err(|error| write_failed(&meta, &error))?;
         Ok(RaftSnapshot { meta, snapshot: Box::new(directory) })
     }
+}
+
+fn write_failed(about: &SnapshotMeta, error: &io::Error) -> StorageError {
+    StorageIOError::write_snapshot(Some(about.signature()), error).into()
 }
 
 /// Raises the version that readers wait on.

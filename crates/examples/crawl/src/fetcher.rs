@@ -28,6 +28,10 @@ static FOR_ROBOTS: LazyLock<reqwest::Result<Client>> = LazyLock::new(|| {
 });
 
 fn client(redirects: Policy) -> reqwest::Result<Client> {
+    #[expect(deprecated, reason = "Odeon has already compiled this provider")]
+    let provider = rustls::crypto::ring::default_provider();
+    // This fails for the second client, because the first has installed it.
+    drop(provider.install_default());
     Client::builder().user_agent(USER_AGENT).redirect(redirects).referer(false).no_proxy().build()
 }
 

@@ -22,8 +22,7 @@ fn flights(text: &str, dates: Option<DateOrder>) -> Result<Vec<Flight>, String> 
             .map(|(line, at)| Flight::from_json(line.as_bytes(), dates).map_err(|why| format!("line {at}: {why}")))
             .collect();
     }
-    let separator_of =
-        |line: &str| [b',', b';', b'\t', b'|'].into_iter().find(|by| are_headings(line.split(char::from(*by))));
+    let separator_of = |line: &str| b",;\t|".iter().copied().find(|by| are_headings(line.split(char::from(*by))));
     let separator = text.lines().take(TITLE_LINES_MAX).find_map(separator_of);
     let separator = separator.ok_or(
         "no header row found. Expected a CSV table with the columns tailnum, flight, dep_delay, year, month and day",

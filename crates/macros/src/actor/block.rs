@@ -8,8 +8,8 @@ use crate::errors::Errors;
 use proc_macro2::{Span, TokenStream};
 use quote::{ToTokens, quote};
 use syn::{
-    Attribute, FnArg, Ident, ImplItem, ImplItemFn, ItemImpl, PatType, Receiver, ReturnType, Signature, Type,
-    ext::IdentExt, spanned::Spanned,
+    Attribute, FnArg, Ident, ImplItem, ImplItemFn, ItemImpl, PatType, Receiver, ReceiverKind, ReturnType, Safety,
+    Signature, Type, ext::IdentExt, spanned::Spanned,
 };
 
 /// The hook names other than `start`, each with the parameter that it takes before `ctx`, if any.
@@ -218,7 +218,7 @@ fn is_plain(signature: &Signature, errors: &mut Errors) -> bool {
         return false;
     }
     let odd: Option<&dyn ToTokens> = match signature {
-        Signature { unsafety: Some(word), .. } => Some(word),
+        Signature { safety: Safety::Unsafe(word), .. } => Some(word),
         Signature { constness: Some(word), .. } => Some(word),
         Signature { abi: Some(word), .. } => Some(word),
         Signature { variadic: Some(word), .. } => Some(word),
@@ -357,7 +357,7 @@ fn read_handler(function: &ImplItemFn, errors: &mut Errors) -> Option<HandlerFun
     Some(HandlerFunction {
         name: name.clone(),
         is_async: signature.asyncness.is_some(),
-        reads: signature.receiver().is_some_and(|receiver| receiver.mutability.is_none()),
+        reads: matches!(signature.receiver(), Some(Receiver { kind: ReceiverKind::Reference(_, _, None), .. })),
         message: (*message.ty).clone(),
         ctx: ctx.map(|ctx| ctx.ty.span()),
         output: signature.output.clone(),
@@ -377,7 +377,7 @@ fn check_receiver(signature: &Signature, form: &str, errors: &mut Errors) -> Opt
             errors.at(&signature.ident, format!("`{}` does not take `&mut self`. {form}", signature.ident));
             None
         }
-        Some(Receiver { reference: Some(_), colon_token: None, .. }) => Some(()),
+        Some(Receiver { kind: ReceiverKind::Reference(..), .. }) => Some(()),
         Some(receiver) => {
             errors.at(
                 receiver,

@@ -167,7 +167,7 @@ fn reply_of(output: &ReturnType) -> String {
 
 /// Returns the `T` of a `Result<T, ..>`. Any other type is returned unchanged.
 fn succeeded(ty: &Type) -> Type {
-    let unit = || Type::Tuple(syn::TypeTuple { paren_token: Default::default(), elems: Default::default() });
+    let unit = || -> Type { syn::parse_quote!(()) };
     let Type::Path(path) = ty else { return ty.clone() };
     let Some(last) = path.path.segments.last().filter(|last| last.ident == "Result") else { return ty.clone() };
     let PathArguments::AngleBracketed(arguments) = &last.arguments else { return unit() };

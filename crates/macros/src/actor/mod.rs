@@ -51,7 +51,7 @@ fn parse_block(item: &TokenStream) -> syn::Result<ItemImpl> {
         let text = "`#[actor]` must be on the `impl` block that contains the actor's handlers";
         return Err(syn::Error::new_spanned(first(item), text));
     };
-    if let Some((_, of, _)) = &block.trait_ {
+    if let Some((of, _)) = &block.trait_ {
         let text = "`#[actor]` must be on a plain `impl` block. Implement traits in separate blocks";
         return Err(syn::Error::new_spanned(of, text));
     }

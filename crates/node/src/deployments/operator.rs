@@ -132,7 +132,7 @@ impl Operator {
                     let verb = if options.dry_run { "would be" } else { "is" };
                     let changes = vec![format!("the rollout of version {} {verb} aborted", running.version.number)];
                     (
-                        Some(attempt).filter(|_| !options.dry_run),
+                        (!options.dry_run).then_some(attempt),
                         Announcement { version, hosts, changes, warnings, ..Announcement::default() },
                     )
                 }

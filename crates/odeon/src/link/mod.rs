@@ -74,7 +74,7 @@ use odeon_protocol::{
     simulated::RandomState,
 };
 use odeon_transport::frame_io::{FrameGate, Inlet, Outbox, PushError, memory, share};
-use parking_lot::{Mutex, RwLock};
+use parking_lot::{Mutex, RecursiveRwLock, RwLock};
 use receiving::Receiving;
 use std::{
     collections::HashSet,
@@ -113,12 +113,12 @@ struct FlowShard {
     flows: SpinLock<Sending<FlowKey>>,
     /// Read-locked from when a message gets its sequence number until it is queued. This keeps a barrier from being queued in between,
     /// which would cause the message to be reported as lost.
-    writing: RwLock<()>,
+    writing: RecursiveRwLock<()>,
 }
 
 impl FlowShard {
     fn new(first: u32) -> Self {
-        Self { flows: SpinLock::new(Sending::new(first, SHARDS)), writing: RwLock::default() }
+        Self { flows: SpinLock::new(Sending::new(first, SHARDS)), writing: RecursiveRwLock::default() }
     }
 
     fn lock(&self) -> SpinGuard<'_, Sending<FlowKey>> {

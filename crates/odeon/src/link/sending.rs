@@ -117,7 +117,7 @@ impl Link {
             let sender = self.sender(system, &envelope.origin);
             let mut key = FlowKey { from: sender.place.serial, to: target, lane: 0 };
             // The lock is recursive, because serializing a message may itself send a message.
-            let _writing = self.shard_of_sender(key.from).writing.read_recursive();
+            let _writing = self.shard_of_sender(key.from).writing.read();
             let step = self.number(&mut key, now, force);
             let numbers = match step {
                 SendStep::Go(numbers) => numbers,

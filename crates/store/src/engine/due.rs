@@ -8,7 +8,9 @@ use odeon_protocol::{
     limits::DUE_PAGE_ENTRIES,
     workflow::{DueEntry, UnixMillis},
 };
-use redb::{ReadOnlyTable, ReadTransaction, ReadableTableMetadata, Table, TableDefinition, WriteTransaction};
+use redb::{
+    ReadOnlyTable, ReadTransaction, ReadableTable, ReadableTableMetadata, Table, TableDefinition, WriteTransaction,
+};
 use std::ops::Bound;
 
 type Key = (UnixMillis, &'static str);
@@ -56,7 +58,7 @@ impl DueReader {
 
     fn after(&self, after: Option<&DueEntry>) -> Outcome<impl Iterator<Item = Outcome<DueEntry>>> {
         let from = after.map_or(Bound::Unbounded, |(due, name)| Bound::Excluded((*due, &**name)));
-        Ok(self.0.range::<(UnixMillis, &str)>((from, Bound::Unbounded))?.map(|row| {
+        Ok(self.0.range((from, Bound::Unbounded))?.map(|row| {
             let (key, _) = row?;
             Ok((key.value().0, key.value().1.into()))
         }))

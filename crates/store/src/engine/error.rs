@@ -55,4 +55,4 @@ macro_rules! from_redb {
     )*};
 }
 
-from_redb!(CommitError, CompactionError, DatabaseError, StorageError, TableError, TransactionError);
+from_redb!(BackendError, CommitError, CompactionError, DatabaseError, StorageError, TableError, TransactionError);

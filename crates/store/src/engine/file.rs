@@ -23,7 +23,9 @@ use odeon_sys::{
     clock::{random, unix_now},
     medium::Medium,
 };
-use redb::{Database, ReadOnlyTable, ReadableDatabase, ReadableTable, Table, TableDefinition, WriteTransaction};
+use redb::{
+    CompactionMode, Database, ReadOnlyTable, ReadableDatabase, ReadableTable, Table, TableDefinition, WriteTransaction,
+};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use std::{
     ops::{Bound, ControlFlow},
@@ -148,7 +150,7 @@ impl StateFile {
 
     /// Returns unused space to the file system. No [`FileContents`] may exist.
     pub(super) fn compact(&mut self) -> Outcome {
-        self.0.compact()?;
+        self.0.compact(CompactionMode::Balanced)?;
         Ok(())
     }
 }
@@ -227,7 +229,7 @@ impl FileContents {
         from: Bound<&str>,
         mut visit: impl FnMut(&str, CopyRecord) -> ControlFlow<()>,
     ) -> Outcome {
-        for row in self.heads.range::<&str>((from, Bound::Unbounded))? {
+        for row in self.heads.range((from, Bound::Unbounded))? {
             let (name, head) = row?;
             if visit(name.value(), Head::decode_record(head.value())?).is_break() {
                 break;
@@ -240,7 +242,7 @@ impl FileContents {
         &self,
         from: Bound<&str>,
     ) -> Outcome<impl Iterator<Item = Outcome<(Arc<str>, Head)>> + use<'_>> {
-        Ok(self.heads.range::<&str>((from, Bound::Unbounded))?.map(|row| {
+        Ok(self.heads.range((from, Bound::Unbounded))?.map(|row| {
             let (name, head) = row?;
             Ok((name.value().into(), Head::decode(name.value(), head.value())?))
         }))

@@ -69,7 +69,7 @@ impl Medium {
         let mut builder = Builder::new();
         builder.set_check_integrity_on_open(true).set_cache_size(cache_bytes);
         let file: Box<dyn StorageBackend> = match self {
-            Self::File(path) => Box::new(OnDisk { file: FileBackend::new(private(path)?)?, allowance }),
+            Self::File(path) => Box::new(OnDisk { file: FileBackend::new(private(path)?), allowance }),
             Self::Simulated(disk) => Box::new(disk.clone()),
         };
         builder.create_with_backend(Verified::new(file))
@@ -87,7 +87,7 @@ impl Medium {
     pub fn open_raw(&self) -> io::Result<Box<dyn StorageBackend>> {
         match self {
             Self::File(path) => {
-                let file = FileBackend::new(private(path)?).map_err(io::Error::other)?;
+                let file = FileBackend::new(private(path)?);
                 sync_folder(path)?;
                 Ok(Box::new(OnDisk { file, allowance: None }))
             }

@@ -13,30 +13,30 @@ pub(super) struct OnDisk {
 }
 
 impl StorageBackend for OnDisk {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         self.file.len()
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         self.file.read(offset, out)
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
         self.file.set_len(len)?;
         drop(self.allowance.as_ref().map(Allowance::refill));
         Ok(())
     }
 
-    fn sync_data(&self) -> io::Result<()> {
-        self.file.sync_data().map_err(final_failure)
+    fn sync_data(&self) -> Result<(), BackendError> {
+        self.file.sync_data().map_err(|error| final_failure(error.into()))
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
-        let write = || self.file.write(offset, data);
-        self.allowance.as_ref().map_or_else(write, |allowance| allowance.cover(data.len() as u64, write))
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
+        let Some(allowance) = &self.allowance else { return self.file.write(offset, data) };
+        Ok(allowance.cover(data.len() as u64, || Ok(self.file.write(offset, data)?))?)
     }
 
-    fn close(&self) -> io::Result<()> {
+    fn close(&self) -> Result<(), BackendError> {
         self.file.close()
     }
 
@@ -66,8 +66,8 @@ impl StorageBackend for OnDisk {
 }
 
 /// Converts the error to a kind that the writer does not retry.
-pub(super) fn final_failure(error: io::Error) -> io::Error {
-    io::Error::other(format!("failed to sync the file: {error}"))
+pub(super) fn final_failure(error: io::Error) -> BackendError {
+    io::Error::other(format!("failed to sync the file: {error}")).into()
 }
 
 #[cfg(test)]
@@ -77,7 +77,7 @@ mod tests {
     #[test]
     fn a_sync_that_fails_on_a_full_disk_is_not_retried() {
         let full = || io::Error::from(io::ErrorKind::StorageFull);
-        assert_eq!(final_failure(full()).kind(), io::ErrorKind::Other);
+        assert_eq!(io::Error::from(final_failure(full())).kind(), io::ErrorKind::Other);
         assert!(final_failure(full()).to_string().contains("no storage space"));
     }
 }

@@ -1,7 +1,7 @@
 //! A disk in memory that can be slow or full, fail a sync, and lose power.
 
 use parking_lot::Mutex;
-use redb::StorageBackend;
+use redb::{BackendError, StorageBackend};
 use std::{collections::BTreeMap, io, mem, sync::Arc, time::Duration};
 
 /// A loss of power keeps or loses each sector as a whole.
@@ -149,25 +149,25 @@ fn outside() -> io::Error {
 }
 
 impl StorageBackend for SimulatedDisk {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         Ok(self.size().unwrap_or(0))
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         let (device, offset) = (self.device.lock(), offset as usize);
         let bytes = device.files.get(&self.name).map_or(&[][..], |file| &file.bytes);
         out.copy_from_slice(bytes.get(offset..offset + out.len()).ok_or_else(outside)?);
         Ok(())
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
         let mut device = self.device.lock();
         device.begin_write()?;
         device.file(&self.name).bytes.resize(len as usize, 0);
         Ok(())
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         let mut device = self.device.lock();
         device.spend_power()?;
         let fails = device.syncs_left == Some(0);
@@ -186,7 +186,7 @@ impl StorageBackend for SimulatedDisk {
         Ok(())
     }
 
-    fn write(&self, offset: u64, mut data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, mut data: &[u8]) -> Result<(), BackendError> {
         let mut device = self.device.lock();
         device.begin_write()?;
         let (SimulatedFile { bytes, unsynced, .. }, mut offset) = (device.file(&self.name), offset as usize);

@@ -41,32 +41,32 @@ impl Verified {
 }
 
 impl StorageBackend for Verified {
-    fn len(&self) -> io::Result<u64> {
+    fn len(&self) -> Result<u64, BackendError> {
         self.file.len()
     }
 
-    fn read(&self, offset: u64, out: &mut [u8]) -> io::Result<()> {
+    fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
         self.file.read(offset, out)?;
         for (number, found) in blocks(offset, out) {
             // The first read of a page is part of redb's own check.
             if found.is_some_and(|found| self.with_checksum(number, |known| *known.get_or_insert(found)) != found) {
                 let text = format!("block {number} has changed on the disk");
-                return Err(io::Error::new(io::ErrorKind::InvalidData, text));
+                return Err(io::Error::new(io::ErrorKind::InvalidData, text).into());
             }
         }
         Ok(())
     }
 
-    fn set_len(&self, len: u64) -> io::Result<()> {
+    fn set_len(&self, len: u64) -> Result<(), BackendError> {
         self.checksums.lock().truncate(len as usize / BLOCK_BYTES);
         self.file.set_len(len)
     }
 
-    fn sync_data(&self) -> io::Result<()> {
+    fn sync_data(&self) -> Result<(), BackendError> {
         self.file.sync_data()
     }
 
-    fn write(&self, offset: u64, data: &[u8]) -> io::Result<()> {
+    fn write(&self, offset: u64, data: &[u8]) -> Result<(), BackendError> {
         let written = self.file.write(offset, data);
         for (number, checksum) in blocks(offset, data) {
             self.with_checksum(number, |known| *known = checksum.filter(|_| written.is_ok()));
@@ -74,7 +74,7 @@ impl StorageBackend for Verified {
         written
     }
 
-    fn close(&self) -> io::Result<()> {
+    fn close(&self) -> Result<(), BackendError> {
         self.file.close()
     }
 
@@ -106,7 +106,7 @@ impl StorageBackend for Verified {
 #[cfg(test)]
 mod tests {
     use crate::medium::{Medium, SimulatedDisk};
-    use redb::{ReadableDatabase, TableDefinition};
+    use redb::{ReadableDatabase, ReadableTable, TableDefinition};
 
     #[test]
     fn a_key_that_is_damaged_in_an_open_database_is_an_error() {

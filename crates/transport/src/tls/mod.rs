@@ -39,6 +39,7 @@ pub type Certificate = rustls::pki_types::CertificateDer<'static>;
 #[must_use]
 pub fn provider() -> Arc<CryptoProvider> {
     // The provider is a stateless table of function pointers, so agents in one process cannot affect each other through it.
+    #[expect(deprecated, reason = "see docs/decisions/0034-build-time.md")]
     static PROVIDER: LazyLock<Arc<CryptoProvider>> =
         LazyLock::new(|| Arc::new(rustls::crypto::ring::default_provider()));
     PROVIDER.clone()

@@ -35,7 +35,7 @@ impl SavingBytes {
             return self.has_room().then(|| Reservation { total: self, bytes: 0 });
         }
         let add = |total: usize| (total <= STATES_SAVING_BYTES / 2).then_some(total + buffered);
-        self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, add).ok()?;
+        self.0.try_update(Ordering::Relaxed, Ordering::Relaxed, add).ok()?;
         Some(Reservation { total: self, bytes: buffered })
     }
 }

@@ -48,7 +48,7 @@ impl Existence {
             HIDDEN | UNWANTED => Some(TRYING_AGAIN),
             _ => None,
         };
-        self.0.fetch_update(Ordering::Relaxed, Ordering::Relaxed, next).is_ok_and(|before| before != NEW)
+        self.0.try_update(Ordering::Relaxed, Ordering::Relaxed, next).is_ok_and(|before| before != NEW)
     }
 
     pub(crate) fn undo_handler(&self) {

@@ -43,7 +43,7 @@ impl Scheduler {
     pub(crate) fn warn_of_blocked_loop(&self, actor: &str, handler: &str) {
         let (Some(event_loop), now) = (&self.event_loop, clock::coarse()) else { return };
         let later = |next| (next <= now).then(|| now + clock::nanos(WARNING_INTERVAL));
-        if event_loop.next_warning.fetch_update(Ordering::Relaxed, Ordering::Relaxed, later).is_ok() {
+        if event_loop.next_warning.try_update(Ordering::Relaxed, Ordering::Relaxed, later).is_ok() {
             tracing::warn!(
                 actor,
                 handler,

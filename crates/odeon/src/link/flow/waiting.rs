@@ -47,6 +47,7 @@ mod tests {
 
     struct Sleeper;
 
+    #[expect(clippy::manual_noop_waker, reason = "the test needs wakers that differ")]
     impl Wake for Sleeper {
         fn wake(self: Arc<Self>) {}
     }

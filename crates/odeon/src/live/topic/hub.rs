@@ -174,7 +174,7 @@ impl TopicHub {
     pub(super) fn may_warn(&self) -> bool {
         let now = clock::coarse();
         let later = |next| (next <= now).then(|| now + clock::nanos(WARNING_INTERVAL));
-        self.next_warning.fetch_update(Ordering::Relaxed, Ordering::Relaxed, later).is_ok()
+        self.next_warning.try_update(Ordering::Relaxed, Ordering::Relaxed, later).is_ok()
     }
 }
 

@@ -112,6 +112,7 @@ impl TlsSettings {
 
     /// Reads the certificate files, and returns the configuration for a connection to `host`.
     pub(super) fn client_config(&self, host: &str, mode: SslMode) -> Result<ClientConfig, TlsSetupError> {
+        #[expect(deprecated, reason = "see docs/decisions/0034-build-time.md")]
         let provider = Arc::new(ring::default_provider());
         let verifier =
             Verifier { trust: self.trust(host, mode)?, algorithms: provider.signature_verification_algorithms };

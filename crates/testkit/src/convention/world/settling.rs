@@ -66,10 +66,10 @@ impl ConventionWorld {
         }
         let failed = self.checks.ledger.failed;
         self.checks.ledger.calm_from(stage::number());
-        for host in 0..self.machines.len() {
+        for (host, machine) in self.machines.iter().enumerate() {
             for key in 0..NAMES {
                 let attempt = Attempt { number: stage::number(), key, born_on: None, tells: TELLS, shares: key < 2 };
-                if !self.machines[host].attempt(key, attempt) {
+                if !machine.attempt(key, attempt) {
                     return Err(format!("nobody on h{} can ask for a name", host + 1));
                 }
             }
