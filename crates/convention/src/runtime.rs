@@ -1,18 +1,19 @@
 //! The async runtime for openraft: tokio, with real or simulated randomness.
 
 use odeon_sys::{clock::random, task::boxed};
-use openraft::{AsyncRuntime, OptionalSend, TokioRuntime};
-use rand_core::RngCore;
-use std::{future::Future, time::Duration};
+use openraft::{AsyncRuntime, OptionalSend};
+use openraft_rt_tokio::TokioRuntime;
+use rand::TryRng;
+use std::{convert::Infallible, future::Future, time::Duration};
 
-/// The minimum timeout for another voter's reply. Hosts may be on different continents.
+/// The timeout for another voter's reply. Hosts may be on different continents.
 pub(super) const ANSWER_WAIT: Duration = Duration::from_millis(500);
-/// The minimum timeout for a reply that follows a write. It is longer because the disk may be slow.
+/// The timeout for a reply that follows a write. It is longer because the disk may be slow.
 pub(super) const WRITE_WAIT: Duration = Duration::from_secs(3);
 
 /// See the module documentation.
-#[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct Runtime;
+#[derive(Debug)]
+pub(crate) struct Runtime(Tokio);
 
 type Tokio = TokioRuntime;
 
@@ -24,9 +25,10 @@ impl AsyncRuntime for Runtime {
     type TimeoutError = <Tokio as AsyncRuntime>::TimeoutError;
     type Timeout<R, T: Future<Output = R> + OptionalSend> = <Tokio as AsyncRuntime>::Timeout<R, T>;
     type ThreadLocalRng = Rng;
-    type OneshotSender<T: OptionalSend> = <Tokio as AsyncRuntime>::OneshotSender<T>;
-    type OneshotReceiver<T: OptionalSend> = <Tokio as AsyncRuntime>::OneshotReceiver<T>;
-    type OneshotReceiverError = <Tokio as AsyncRuntime>::OneshotReceiverError;
+    type Mpsc = <Tokio as AsyncRuntime>::Mpsc;
+    type Watch = <Tokio as AsyncRuntime>::Watch;
+    type Oneshot = <Tokio as AsyncRuntime>::Oneshot;
+    type Mutex<T: OptionalSend + 'static> = <Tokio as AsyncRuntime>::Mutex<T>;
 
     fn spawn<T>(future: T) -> Self::JoinHandle<T::Output>
     where
@@ -44,10 +46,8 @@ impl AsyncRuntime for Runtime {
         Tokio::sleep_until(deadline)
     }
 
-    /// Enforces a minimum timeout, because openraft allows only one heartbeat interval for a reply, regardless of the latency. The Raft
-    /// client has the exact timeouts.
     fn timeout<R, F: Future<Output = R> + OptionalSend>(duration: Duration, future: F) -> Self::Timeout<R, F> {
-        Tokio::timeout(duration.max(WRITE_WAIT), future)
+        Tokio::timeout(duration, future)
     }
 
     fn timeout_at<R, F: Future<Output = R> + OptionalSend>(deadline: Self::Instant, future: F) -> Self::Timeout<R, F> {
@@ -62,11 +62,12 @@ impl AsyncRuntime for Runtime {
         Rng
     }
 
-    fn oneshot<T>() -> (Self::OneshotSender<T>, Self::OneshotReceiver<T>)
-    where
-        T: OptionalSend,
-    {
-        Tokio::oneshot()
+    fn new(threads: usize) -> Self {
+        Self(Tokio::new(threads))
+    }
+
+    fn block_on<F: Future<Output = T>, T>(&mut self, future: F) -> T {
+        self.0.block_on(future)
     }
 }
 
@@ -74,23 +75,21 @@ impl AsyncRuntime for Runtime {
 #[derive(Debug)]
 pub(crate) struct Rng;
 
-impl RngCore for Rng {
-    fn next_u32(&mut self) -> u32 {
-        random() as u32
+impl TryRng for Rng {
+    type Error = Infallible;
+
+    fn try_next_u32(&mut self) -> Result<u32, Infallible> {
+        Ok(random() as u32)
     }
 
-    fn next_u64(&mut self) -> u64 {
-        random()
+    fn try_next_u64(&mut self) -> Result<u64, Infallible> {
+        Ok(random())
     }
 
-    fn fill_bytes(&mut self, bytes: &mut [u8]) {
+    fn try_fill_bytes(&mut self, bytes: &mut [u8]) -> Result<(), Infallible> {
         for chunk in bytes.chunks_mut(8) {
             chunk.copy_from_slice(&random().to_le_bytes()[..chunk.len()]);
         }
-    }
-
-    fn try_fill_bytes(&mut self, bytes: &mut [u8]) -> Result<(), rand_core::Error> {
-        self.fill_bytes(bytes);
         Ok(())
     }
 }

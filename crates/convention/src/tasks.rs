@@ -14,6 +14,7 @@ use crate::{
     raft::{compaction, group::RaftGroup},
     seeds,
     shared::{ConventionCore, proposals::Proposal},
+    storage::TypeConfig,
     wire::{ConventionReply, Request},
 };
 use odeon_cluster::{
@@ -24,14 +25,8 @@ use odeon_cluster::{
 use odeon_protocol::{NodeId, erase::CollectTree};
 use odeon_sys::task::{boxed, run_blocking};
 use odeon_transport::quic::ConnectionPurpose;
-use openraft::{EmptyNode, RaftMetrics};
-use std::{
-    cmp::Reverse,
-    collections::BTreeSet,
-    pin::Pin,
-    sync::{Arc, atomic::Ordering},
-    time::Duration,
-};
+use openraft::{RaftMetrics, rt::WatchReceiver};
+use std::{cmp::Reverse, collections::BTreeSet, pin::Pin, sync::Arc, time::Duration};
 use tokio::{
     sync::mpsc,
     task::JoinSet,
@@ -126,7 +121,7 @@ async fn until_stopped(shared: &ConventionCore, tasks: &mut JoinSet<()>) {
     let log_fails = async {
         let Some(group) = &shared.group else { return std::future::pending().await };
         let mut metrics = group.raft.metrics();
-        drop(metrics.wait_for(|now| now.running_state.is_err()).await);
+        drop(metrics.wait_until(|now| now.running_state.is_err()).await);
     };
     let task_fails = async {
         while let Some(ended) = tasks.join_next().await {
@@ -150,9 +145,7 @@ async fn until_stopped(shared: &ConventionCore, tasks: &mut JoinSet<()>) {
 async fn hand_over(shared: &ConventionCore) -> bool {
     let Some(group) = &shared.group else { return true };
     if shared.leadership.leads() {
-        group.is_stepping_down.store(true, Ordering::Relaxed);
         transfer_leadership(shared, group).await;
-        group.is_stepping_down.store(false, Ordering::Relaxed);
     }
     hand_vote_over(shared).await
 }
@@ -160,14 +153,16 @@ async fn hand_over(shared: &ConventionCore) -> bool {
 async fn transfer_leadership(shared: &ConventionCore, group: &RaftGroup) {
     group.raft.runtime_config().elect(false);
     let mut metrics = group.raft.metrics();
-    let voters = candidates(shared, &metrics.borrow());
+    let voters = candidates(shared, &metrics.borrow_watched());
     for voter in voters {
-        if !matches!(shared.peers.ask_connected(voter, &Request::Stand, RETRY).await, Ok(ConventionReply::Done)) {
+        if shared.peers.ask_connected(voter, &Request::WhoLeads, RETRY).await.is_err() {
             continue;
         }
-        // Stop the heartbeats, because the voters elect a successor only after they have missed this leader.
+        // This fails only if Raft has stopped.
+        drop(group.raft.trigger().transfer_leader(voter.0).await);
+        // If the successor does not stand, the voters elect another one after they have missed this leader.
         group.raft.runtime_config().heartbeat(false);
-        let another = metrics.wait_for(|now| now.current_leader.is_some_and(|leader| leader != shared.me.0));
+        let another = metrics.wait_until(|now| now.current_leader.is_some_and(|leader| leader != shared.me.0));
         match timeout(SUCCESSOR_WAIT, another).await {
             Ok(_) => tracing::info!("leadership transferred to another host"),
             Err(_) => tracing::info!("stopping before a new leader was elected"),
@@ -228,7 +223,7 @@ async fn has_vote(shared: &ConventionCore, last: &mut Option<NodeId>) -> bool {
 }
 
 /// Returns the other voters, longest log first, because a voter with a longer log wins the election.
-fn candidates(shared: &ConventionCore, metrics: &RaftMetrics<u64, EmptyNode>) -> Vec<NodeId> {
+fn candidates(shared: &ConventionCore, metrics: &RaftMetrics<TypeConfig>) -> Vec<NodeId> {
     let has = |node: NodeId| metrics.replication.as_ref().and_then(|all| all.get(&node.0).copied().flatten());
     let mut voters: Vec<NodeId> = shared.leadership.voters().into_iter().filter(|voter| *voter != shared.me).collect();
     voters.sort_by_key(|voter| Reverse(has(*voter)));

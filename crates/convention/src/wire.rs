@@ -17,7 +17,9 @@ use odeon_transport::{
     quic::Urgency,
     remote::ClientProof,
 };
-use openraft::raft::{AppendEntriesRequest, AppendEntriesResponse, VoteRequest, VoteResponse};
+use openraft::raft::{
+    AppendEntriesRequest, StreamAppendResult, TransferLeaderRequest, TransferLeaderResponse, VoteRequest, VoteResponse,
+};
 use serde::{Deserialize, Serialize};
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
@@ -26,7 +28,7 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 pub(crate) enum Request {
     Peer(PeerRequest),
     Append(AppendEntriesRequest<TypeConfig>),
-    Vote(VoteRequest<u64>),
+    Vote(VoteRequest<TypeConfig>),
     /// A part of a snapshot, numbered from 0. The last part carries the metadata in `end`. `transfer` identifies the transfer, because a
     /// message of an aborted one may arrive late.
     Snapshot {
@@ -45,7 +47,7 @@ pub(crate) enum Request {
     },
     /// To a voter: renews the sender's certificate. Carries the signing request in DER.
     Certify(Vec<u8>),
-    /// From a leader that is stopping: start an election now.
+    /// From a leader whose disk is slow: start an election now.
     Stand,
     /// Asks for the agent's version and the time on its clock.
     About,
@@ -71,6 +73,8 @@ pub(crate) enum Request {
     Forked(Boot),
     /// From a leader whose Raft waits for a disk. See [`crate::raft::pulse`].
     Pulse(Vote),
+    /// From a leader that is stopping or is no longer a voter: names its successor.
+    Transfer(TransferLeaderRequest<TypeConfig>),
 }
 
 impl Request {
@@ -85,7 +89,19 @@ impl Request {
                 | Self::Compare(_)
                 | Self::Forked(_)
                 | Self::Pulse(_)
+                | Self::Transfer(_)
         )
+    }
+
+    /// Returns the vote of the leader or candidate in whose name a plain Raft call is sent.
+    pub(crate) fn vote(&self) -> Option<&Vote> {
+        match self {
+            Self::Append(rpc) => Some(&rpc.vote),
+            Self::Vote(rpc) => Some(&rpc.vote),
+            Self::Pulse(vote) => Some(vote),
+            Self::Transfer(rpc) => Some(rpc.from_leader()),
+            _ => None,
+        }
     }
 
     /// Requests that the name directory needs to make progress are urgent, because the handlers of other requests may be waiting for them.
@@ -104,8 +120,8 @@ impl Request {
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) enum ConventionReply {
     Peer(PeerReply),
-    Append(AppendEntriesResponse<u64>),
-    Vote(VoteResponse<u64>),
+    Append(StreamAppendResult<TypeConfig>),
+    Vote(VoteResponse<TypeConfig>),
     /// The part of the snapshot was received.
     Part,
     /// The snapshot is installed.
@@ -130,6 +146,7 @@ pub(crate) enum ConventionReply {
     Compared(Box<Comparison>),
     /// The voter follows the sender. It carries the latency of the voter's disk.
     Pulse(Duration),
+    Transfer(TransferLeaderResponse<TypeConfig>),
 }
 
 /// An agent's description of itself.

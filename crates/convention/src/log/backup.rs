@@ -4,6 +4,7 @@ use crate::shared::ConventionCore;
 use odeon_cluster::directory::Directory;
 use odeon_protocol::{ConventionId, NodeId};
 use odeon_sys::clock::unix_now;
+use openraft::rt::WatchReceiver;
 use serde::{Deserialize, Serialize};
 
 /// The name directory with its secrets, and its position in the log. The name directory must remain the last field, because new fields are
@@ -68,7 +69,7 @@ pub(crate) async fn take(shared: &ConventionCore) -> Result<(Backup, bool), NoBa
         if shared.leadership.leads() { shared.leadership.confirm().await.is_ok() } else { shared.leadership.is_fed() };
     let (term, nodes) = {
         let metrics = group.raft.metrics();
-        let now = metrics.borrow();
+        let now = metrics.borrow_watched();
         let nodes: Vec<_> = now.membership_config.nodes().map(|(node, _)| NodeId(*node)).collect();
         (now.current_term, nodes)
     };

@@ -230,7 +230,7 @@ mod tests {
                     let create = |id| Command::CreateToken { token: token(id), secret: Secret(vec![7; 32]), now: 0 };
                     let both = |id| [create(id), Command::RevokeToken { token: TokenId(id) }];
                     let commands = (0..DELTAS_KEPT as u64 / 4).flat_map(both).collect();
-                    self.machine.apply([entry(5 + self.parts, commands)]).await.unwrap();
+                    self.machine.apply_entry(entry(5 + self.parts, commands));
                 }
                 FollowStep::Deltas(steps) => steps.iter().for_each(|step| self.copy.follow(step).unwrap()),
                 FollowStep::Leadership(_) => {}
@@ -242,7 +242,7 @@ mod tests {
     #[tokio::test]
     async fn a_follower_needs_only_one_snapshot_of_a_large_busy_directory() {
         let (_log, mut machine) = on(&SimulatedDisk::default());
-        machine.install_snapshot(&about(5), Box::new(directory(20_000))).await.unwrap();
+        machine.install_snapshot(&about(5), directory(20_000)).await.unwrap();
         let (copy, draft) = (Directory::default(), Draft::default());
         let mut slow = Slow { machine: machine.clone(), copy, draft, parts: 0, snapshots: 0 };
         let at = catch_up(&machine, 0, &mut slow).await.unwrap();

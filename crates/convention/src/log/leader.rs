@@ -29,7 +29,7 @@ use odeon_sys::{
     clock::{now, random},
     task::boxed,
 };
-use openraft::ServerState;
+use openraft::{ServerState, rt::WatchReceiver};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -62,13 +62,13 @@ const ADOPT_MAX: usize = 500;
 pub(crate) async fn run(shared: Arc<ConventionCore>, group: RaftGroup) {
     let mut metrics = group.raft.metrics();
     loop {
-        if metrics.wait_for(|now| now.state == ServerState::Leader).await.is_err() {
+        if metrics.wait_until(|now| now.state == ServerState::Leader).await.is_err() {
             return;
         }
-        let term = metrics.borrow().current_term;
+        let term = metrics.borrow_watched().current_term;
         let has_raft_stopped = tokio::select! {
             () = lead(&shared, &group) => false,
-            changed = metrics.wait_for(|now| now.state != ServerState::Leader || now.current_term != term) => changed.is_err(),
+            changed = metrics.wait_until(|now| now.state != ServerState::Leader || now.current_term != term) => changed.is_err(),
         };
         *shared.leading.state.lock() = None;
         tracing::info!(term, "no longer the leader");

@@ -32,11 +32,7 @@ use odeon_protocol::{
     peer::{PeerReply, PeerRequest},
 };
 use odeon_sys::clock::now;
-use std::{
-    collections::VecDeque,
-    sync::{Arc, atomic::Ordering},
-    time::Duration,
-};
+use std::{collections::VecDeque, sync::Arc, time::Duration};
 use tokio::{
     sync::mpsc,
     time::{Instant, sleep, timeout_at},
@@ -179,7 +175,6 @@ async fn log(
     commands: Arc<Vec<Command>>,
     until: Instant,
 ) -> Result<Vec<Answer>, Option<NodeId>> {
-    refuse_if_stepping_down(group)?;
     if !(commands.iter().all(is_name_command) && shared.leadership.is_confirmed_within(TIMING.heartbeat)) {
         timeout_at(until, shared.leadership.confirm()).await.unwrap_or(Err(None))?;
     }
@@ -206,17 +201,12 @@ async fn write(
     commands: Arc<Vec<Command>>,
     until: Instant,
 ) -> Result<Vec<Answer>, Option<NodeId>> {
-    refuse_if_stepping_down(group)?;
     let began = now();
     let appended = match has_slow_disk(shared) {
         true => timeout_at(until, group.group_commit.append(commands)).await,
         false => timeout_at(until, append_alone(&group.raft, commands)).await,
     };
     appended.unwrap_or(Err(None)).inspect(|_| shared.leadership.confirmed(began))
-}
-
-fn refuse_if_stepping_down(group: &RaftGroup) -> Result<(), Option<NodeId>> {
-    if group.is_stepping_down.load(Ordering::Relaxed) { Err(None) } else { Ok(()) }
 }
 
 fn has_slow_disk(shared: &ConventionCore) -> bool {

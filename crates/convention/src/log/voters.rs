@@ -9,7 +9,7 @@ use odeon_cluster::{
 };
 use odeon_protocol::{NodeId, erase::CollectTree};
 use odeon_sys::clock::now;
-use openraft::{ChangeMembers, EmptyNode};
+use openraft::{ChangeMembers, EmptyNode, rt::WatchReceiver};
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 use tokio::time::{sleep, timeout};
 
@@ -80,13 +80,13 @@ fn group_view(shared: &ConventionCore, group: &RaftGroup, progress: &mut VoterPr
 /// Returns the voters and the standbys, and records their replication progress in `progress`.
 fn seats(group: &RaftGroup, progress: &mut VoterProgress) -> (Vec<BTreeSet<NodeId>>, BTreeSet<NodeId>) {
     let metrics = group.raft.metrics();
-    let metrics = metrics.borrow();
+    let metrics = metrics.borrow_watched();
     let logs = metrics.replication.iter().flatten();
     let logs = logs.map(|(node, has)| (NodeId(*node), has.map(|has| has.index)));
     progress.look(metrics.last_log_index.unwrap_or_default(), logs, now());
     let membership = metrics.membership_config.membership();
     let nodes = |nodes: &BTreeSet<u64>| nodes.iter().copied().map(NodeId).collect();
-    (membership.get_joint_config().iter().map(nodes).collect(), membership.learner_ids().map(NodeId).collect())
+    (membership.get_joint_config().iter().map(nodes).collect(), membership.non_write_voter_ids().map(NodeId).collect())
 }
 
 /// Executes a step, and returns whether it succeeded.

@@ -4,6 +4,7 @@
 //! to hundreds of megabytes while many actors are created or archived.
 
 use crate::raft::group::RaftGroup;
+use openraft::rt::WatchReceiver;
 use std::time::Duration;
 use tokio::time::sleep;
 
@@ -64,7 +65,7 @@ pub(crate) async fn run(group: RaftGroup) {
             group.log.persist_committed();
             persisted = committed;
         }
-        let snapshot = metrics.borrow().snapshot.map_or(0, |last| last.index);
+        let snapshot = metrics.borrow_watched().snapshot.map_or(0, |last| last.index);
         let progress = {
             let machine = group.machine.read();
             let (applied, names) = (machine.applied().map_or(0, |last| last.index), machine.directory.names().len());

@@ -1,13 +1,13 @@
 //! Confirms with a quorum that this agent is still the leader. One round serves all callers that asked before it began.
 
-use crate::{
-    raft::{group::RaftGroup, pulse},
-    storage::TypeConfig,
+use crate::raft::{
+    group::{Raft, RaftGroup},
+    pulse,
 };
 use odeon_cluster::lease::TIMING;
 use odeon_protocol::{NodeId, Time};
 use odeon_sys::{clock::now, task::boxed};
-use openraft::error::{CheckIsLeaderError, RaftError};
+use openraft::{ReadPolicy, raft::linearizable_read::LinearizerOption};
 use parking_lot::Mutex;
 use std::{sync::Arc, time::Duration};
 use tokio::{
@@ -95,11 +95,12 @@ async fn round(group: &RaftGroup) -> Result<(), Option<NodeId>> {
 }
 
 async fn ask_raft(group: &RaftGroup) -> Result<(), Option<NodeId>> {
-    match timeout(ROUND_TIMEOUT, group.raft.ensure_linearizable()).await {
-        Ok(Ok(_)) => Ok(()),
-        Ok(Err(RaftError::APIError(
-            CheckIsLeaderError::<u64, <TypeConfig as openraft::RaftTypeConfig>::Node>::ForwardToLeader(leader),
-        ))) => Err(leader.leader_id.map(NodeId)),
-        Ok(Err(_)) | Err(_) => Err(None),
-    }
+    timeout(ROUND_TIMEOUT, ask_quorum(&group.raft, ROUND_TIMEOUT)).await.unwrap_or(Err(None))
+}
+
+/// Sends heartbeats, and waits at most `within` for a quorum to acknowledge them.
+pub(super) async fn ask_quorum(raft: &Raft, within: Duration) -> Result<(), Option<NodeId>> {
+    let read = LinearizerOption::from(ReadPolicy::ReadIndex).with_wait_timeout(within);
+    let confirmed = raft.ensure_linearizable(read).await;
+    confirmed.map(drop).map_err(|error| error.forward_to_leader()?.leader_id.map(NodeId))
 }

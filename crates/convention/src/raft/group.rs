@@ -7,31 +7,33 @@ use crate::{
     peers::connections::PeerConnections,
     raft::group_commit::GroupCommit,
     runtime::{ANSWER_WAIT, WRITE_WAIT},
-    storage::{self, Medium, RaftLog, SharedMachine, TypeConfig, Vote},
+    storage::{self, Medium, RaftLog, RaftSnapshot, SharedMachine, TypeConfig, Vote},
     wire::{ConventionReply, Request},
 };
-use odeon_cluster::{lease::TIMING, slow_disks::DiskPacing};
+use odeon_cluster::{directory::Directory, lease::TIMING, slow_disks::DiskPacing};
 use odeon_protocol::{NodeId, limits::CONTROL_BYTES_MAX};
 use odeon_sys::clock::{now, random};
 use openraft::{
-    Config, EmptyNode, RaftNetwork, RaftNetworkFactory, Snapshot, SnapshotPolicy,
-    error::{
-        Fatal, NetworkError, PayloadTooLarge, RPCError, RaftError, ReplicationClosed, StreamingError, Unreachable,
+    Config, EmptyNode, RaftNetworkFactory, RaftNetworkV2, SnapshotPolicy,
+    errors::{NetworkError, RPCError, ReplicationClosed, StreamingError, Unreachable},
+    network::{Backoff, NetSnapshot, RPCOption},
+    raft::{
+        AppendEntriesRequest, AppendResult, SnapshotResponse, TransferLeaderRequest, TransferLeaderResponse,
+        VoteRequest, VoteResponse,
     },
-    network::{Backoff, RPCOption},
-    raft::{AppendEntriesRequest, AppendEntriesResponse, SnapshotResponse, VoteRequest, VoteResponse},
+    rt::WatchReceiver,
 };
 use parking_lot::Mutex;
+use postcard::experimental::serialized_size;
 use std::{
     collections::BTreeSet,
     future::Future,
-    io,
-    sync::{Arc, Weak, atomic::AtomicBool},
+    sync::{Arc, Weak},
     time::Duration,
 };
 use tokio::sync::watch;
 
-pub(crate) type Raft = openraft::Raft<TypeConfig>;
+pub(crate) type Raft = openraft::Raft<TypeConfig, SharedMachine>;
 
 /// Entries between two snapshots.
 const SNAPSHOT_EVERY: u64 = 2000;
@@ -53,15 +55,12 @@ pub(crate) struct RaftGroup {
     pub(crate) group_commit: GroupCommit,
     pub(crate) pacing: Arc<Mutex<DiskPacing>>,
     pub(crate) peers: Weak<PeerConnections>,
-    /// Set while a stopping leader waits for its successor. It appends nothing then, because a successor that lacks an entry loses the
-    /// election.
-    pub(crate) is_stepping_down: Arc<AtomicBool>,
 }
 
 impl RaftGroup {
     /// Returns the voters according to the newest membership entry.
     pub(crate) fn voters(&self) -> BTreeSet<NodeId> {
-        self.raft.metrics().borrow().membership_config.voter_ids().map(NodeId).collect()
+        self.raft.metrics().borrow_watched().membership_config.voter_ids().map(NodeId).collect()
     }
 }
 
@@ -86,25 +85,16 @@ pub(crate) async fn start(
 async fn start_with(
     me: NodeId,
     medium: &Medium,
-    network: impl RaftNetworkFactory<TypeConfig>,
+    network: impl RaftNetworkFactory<TypeConfig, Network: NetSnapshot<TypeConfig, SnapshotData = Directory>>,
     version: Arc<watch::Sender<u64>>,
 ) -> Result<RaftGroup, GroupError> {
     let (log, machine) = storage::open(medium, version)?;
-    log.stand_again(me.0);
     let config = Arc::new(config().validate().map_err(|error| GroupError::Raft(error.to_string()))?);
     let raft = Raft::new(me.0, config, network, log.clone(), machine.clone())
         .await
         .map_err(|error| GroupError::Raft(error.to_string()))?;
     let group_commit = GroupCommit::start(raft.clone());
-    Ok(RaftGroup {
-        raft,
-        machine,
-        log,
-        group_commit,
-        pacing: Arc::default(),
-        peers: Weak::new(),
-        is_stepping_down: Arc::default(),
-    })
+    Ok(RaftGroup { raft, machine, log, group_commit, pacing: Arc::default(), peers: Weak::new() })
 }
 
 /// The reason why the Raft instance could not start.
@@ -130,6 +120,9 @@ fn config() -> Config {
         max_in_snapshot_log_to_keep: KEPT_BEHIND_SNAPSHOT,
         // `LineageCheck` enables elections.
         enable_elect: false,
+        enable_leader_restore: Some(false),
+        // A follower's log goes back if its data directory is replaced by an old copy. The leader must then send the entries again.
+        allow_log_reversion: Some(true),
         ..Config::default()
     }
 }
@@ -156,15 +149,19 @@ struct VoterClient {
     target: NodeId,
 }
 
-type RpcError<E = RaftError<u64>> = RPCError<u64, EmptyNode, E>;
+type RpcError = RPCError<TypeConfig>;
 
 impl VoterClient {
-    async fn ask(&self, request: &Request, within: Duration) -> Result<ConventionReply, Unreachable> {
+    async fn ask(&self, request: &Request, within: Duration) -> Result<ConventionReply, Unreachable<TypeConfig>> {
         self.peers.ask_connected(self.target, request, within).await.map_err(|error| Unreachable::new(&error))
     }
 
     /// Sends a snapshot in parts. Each part is encoded just before it is sent, so that this thread is not blocked for long.
-    async fn send_snapshot(&self, vote: Vote, snapshot: Snapshot<TypeConfig>) -> Result<ConventionReply, Unreachable> {
+    async fn send_snapshot(
+        &self,
+        vote: Vote,
+        snapshot: RaftSnapshot,
+    ) -> Result<ConventionReply, Unreachable<TypeConfig>> {
         let (transfer, mut parts) = (random(), snapshot.snapshot.parts().zip(0..).peekable());
         let mut reply = ConventionReply::Part;
         while let Some((part, number)) = parts.next().filter(|_| matches!(reply, ConventionReply::Part)) {
@@ -176,29 +173,30 @@ impl VoterClient {
     }
 }
 
-fn unexpected<E: std::error::Error>(reply: &ConventionReply) -> RpcError<E> {
-    NetworkError::new(&io::Error::other(format!("unexpected reply: {reply:?}"))).into()
+fn unexpected(reply: &ConventionReply) -> NetworkError<TypeConfig> {
+    NetworkError::from_string(format!("unexpected reply: {reply:?}"))
 }
 
-impl RaftNetwork<TypeConfig> for VoterClient {
+impl RaftNetworkV2<TypeConfig> for VoterClient {
+    type SnapshotData = Directory;
+
     async fn append_entries(
         &mut self,
-        rpc: AppendEntriesRequest<TypeConfig>,
+        mut rpc: AppendEntriesRequest<TypeConfig>,
         _: RPCOption,
-    ) -> Result<AppendEntriesResponse<u64>, RpcError> {
-        let entries = rpc.entries.len() as u64;
-        let request = Request::Append(rpc);
-        if entries > 1 && postcard::experimental::serialized_size(&request).is_ok_and(|bytes| bytes > CONTROL_BYTES_MAX)
-        {
-            return Err(PayloadTooLarge::new_entries_hint(entries / 2).into());
+    ) -> Result<AppendResult<TypeConfig>, RpcError> {
+        // The reply names the last entry that was accepted, so Raft sends the rest next.
+        while rpc.entries.len() > 1 && serialized_size(&rpc).is_ok_and(|bytes| bytes >= CONTROL_BYTES_MAX) {
+            rpc.entries.truncate(rpc.entries.len() / 2);
         }
-        match self.ask(&request, if entries == 0 { ANSWER_WAIT } else { WRITE_WAIT }).await? {
-            ConventionReply::Append(answer) => Ok(answer),
-            other => Err(unexpected(&other)),
+        let within = if rpc.entries.is_empty() { ANSWER_WAIT } else { WRITE_WAIT };
+        match self.ask(&Request::Append(rpc), within).await? {
+            ConventionReply::Append(answer) => Ok(answer.map_err(Into::into)),
+            other => Err(unexpected(&other).into()),
         }
     }
 
-    async fn vote(&mut self, rpc: VoteRequest<u64>, _: RPCOption) -> Result<VoteResponse<u64>, RpcError> {
+    async fn vote(&mut self, rpc: VoteRequest<TypeConfig>, _: RPCOption) -> Result<VoteResponse<TypeConfig>, RpcError> {
         let (requested, own_vote, own_log) = (now(), rpc.vote, rpc.last_log_id);
         self.pacing.lock().votes_requested(requested);
         match self.ask(&Request::Vote(rpc), WRITE_WAIT).await? {
@@ -212,28 +210,39 @@ impl RaftNetwork<TypeConfig> for VoterClient {
                 }
                 Ok(answer)
             }
-            other => Err(unexpected(&other)),
+            other => Err(unexpected(&other).into()),
         }
     }
 
     async fn full_snapshot(
         &mut self,
         vote: Vote,
-        snapshot: Snapshot<TypeConfig>,
+        snapshot: RaftSnapshot,
         cancel: impl Future<Output = ReplicationClosed> + Send + 'static,
         _: RPCOption,
-    ) -> Result<SnapshotResponse<u64>, StreamingError<TypeConfig, Fatal<u64>>> {
+    ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
         tokio::select! {
             closed = cancel => Err(closed.into()),
             answer = self.send_snapshot(vote, snapshot) => match answer? {
                 ConventionReply::Snapshot(vote) => Ok(SnapshotResponse { vote }),
-                other => Err(NetworkError::new(&io::Error::other(format!("unexpected reply: {other:?}"))).into()),
+                other => Err(unexpected(&other).into()),
             },
         }
     }
 
-    fn backoff(&self) -> Backoff {
-        Backoff::new(std::iter::repeat(RETRY_DELAY))
+    async fn transfer_leader(
+        &mut self,
+        rpc: TransferLeaderRequest<TypeConfig>,
+        _: RPCOption,
+    ) -> Result<TransferLeaderResponse<TypeConfig>, RpcError> {
+        match self.ask(&Request::Transfer(rpc), WRITE_WAIT).await? {
+            ConventionReply::Transfer(answer) => Ok(answer),
+            other => Err(unexpected(&other).into()),
+        }
+    }
+
+    fn backoff(&self) -> Option<Backoff> {
+        Some(Backoff::new(std::iter::repeat(RETRY_DELAY)))
     }
 }
 
@@ -242,7 +251,7 @@ mod tests {
     use super::*;
     use odeon_sys::medium::SimulatedDisk;
     use openraft::{
-        Entry, EntryPayload, LeaderId, LogId, ServerState,
+        Entry, EntryPayload, LogId, ServerState,
         storage::{RaftLogStorage, RaftLogStorageExt},
     };
 
@@ -257,30 +266,36 @@ mod tests {
         }
     }
 
-    fn unreachable() -> Unreachable {
-        Unreachable::new(&io::Error::other("nobody is there"))
+    fn unreachable() -> Unreachable<TypeConfig> {
+        Unreachable::from_string("nobody is there")
     }
 
-    impl RaftNetwork<TypeConfig> for NobodyReached {
+    impl RaftNetworkV2<TypeConfig> for NobodyReached {
+        type SnapshotData = Directory;
+
         async fn append_entries(
             &mut self,
             _: AppendEntriesRequest<TypeConfig>,
             _: RPCOption,
-        ) -> Result<AppendEntriesResponse<u64>, RpcError> {
+        ) -> Result<AppendResult<TypeConfig>, RpcError> {
             Err(unreachable().into())
         }
 
-        async fn vote(&mut self, _: VoteRequest<u64>, _: RPCOption) -> Result<VoteResponse<u64>, RpcError> {
+        async fn vote(
+            &mut self,
+            _: VoteRequest<TypeConfig>,
+            _: RPCOption,
+        ) -> Result<VoteResponse<TypeConfig>, RpcError> {
             Err(unreachable().into())
         }
 
         async fn full_snapshot(
             &mut self,
             _: Vote,
-            _: Snapshot<TypeConfig>,
+            _: RaftSnapshot,
             _: impl Future<Output = ReplicationClosed> + Send + 'static,
             _: RPCOption,
-        ) -> Result<SnapshotResponse<u64>, StreamingError<TypeConfig, Fatal<u64>>> {
+        ) -> Result<SnapshotResponse<TypeConfig>, StreamingError<TypeConfig>> {
             Err(unreachable().into())
         }
     }
@@ -290,15 +305,18 @@ mod tests {
     async fn a_restarted_leader_leads_only_after_reelection() {
         let (medium, version) = (Medium::Simulated(SimulatedDisk::default()), Arc::new(watch::Sender::new(0)));
         let (mut log, _machine) = storage::open(&medium, version.clone()).unwrap();
-        let voters = openraft::Membership::new(vec![BTreeSet::from([1, 2, 3])], ());
-        let first = Entry { log_id: LogId::new(LeaderId::new(4, 1), 0), payload: EntryPayload::Membership(voters) };
+        let voters = BTreeSet::from([1, 2, 3]).into();
+        let first = Entry {
+            log_id: LogId::new(storage::LeaderId { term: 4, node_id: 1 }, 0),
+            payload: EntryPayload::Membership(voters),
+        };
         log.save_vote(&Vote::new_committed(4, 1)).await.unwrap();
         log.blocking_append([first]).await.unwrap();
         log.close().await;
         let group = start_with(NodeId(1), &medium, NobodyReached, version).await.unwrap();
         group.raft.runtime_config().elect(true);
         let mut metrics = group.raft.metrics();
-        let stands = metrics.wait_for(|now| now.current_term > 4 || now.state == ServerState::Leader).await.unwrap();
+        let stands = metrics.wait_until(|now| now.current_term > 4 || now.state == ServerState::Leader).await.unwrap();
         assert_eq!(stands.state, ServerState::Candidate, "the leader must not resume its old term");
     }
 }

@@ -4,7 +4,8 @@
 //! can write them.
 
 use crate::{
-    raft::group::Raft,
+    raft::{confirm::ask_quorum, group::Raft},
+    runtime::WRITE_WAIT,
     storage::{CommandBatch, bytes_of},
 };
 use odeon_cluster::directory::{Answer, Command};
@@ -13,7 +14,7 @@ use odeon_protocol::{
     limits::{BATCH_MAX, HOSTS_MAX, LOG_BYTES},
 };
 use odeon_sys::task::boxed;
-use openraft::error::{ClientWriteError, RaftError};
+use openraft::errors::ForwardReason;
 use std::{sync::Arc, time::Duration};
 use tokio::{
     sync::{mpsc, oneshot},
@@ -52,12 +53,19 @@ impl GroupCommit {
 
 /// Appends a batch as an entry of its own.
 pub(crate) async fn append_alone(raft: &Raft, commands: Arc<Vec<Command>>) -> Outcome {
-    match raft.client_write(CommandBatch(commands)).await {
-        Ok(written) => Ok(written.data.0),
-        Err(RaftError::APIError(ClientWriteError::ForwardToLeader(forward))) => Err(forward.leader_id.map(NodeId)),
-        Err(error) => {
-            tracing::warn!(%error, "failed to append a proposal to the name directory's log");
-            Err(None)
+    loop {
+        let error = match raft.client_write(CommandBatch(commands.clone())).await {
+            Ok(written) => return Ok(written.data.0),
+            Err(error) => error,
+        };
+        match error.forward_to_leader() {
+            // Raft appends only if a quorum has replied recently, which is not the case after a slow write.
+            Some(forward) if forward.reason == ForwardReason::LeaseExpired => ask_quorum(raft, WRITE_WAIT).await?,
+            Some(forward) => return Err(forward.leader_id.map(NodeId)),
+            None => {
+                tracing::warn!(%error, "failed to append a proposal to the name directory's log");
+                return Err(None);
+            }
         }
     }
 }

@@ -3,10 +3,11 @@
 
 use crate::{
     raft::{confirm::Confirmations, group::RaftGroup},
+    storage::TypeConfig,
     wire::Leadership,
 };
 use odeon_protocol::{NodeId, Time};
-use openraft::{EmptyNode, RaftMetrics};
+use openraft::{RaftMetrics, rt::WatchReceiver};
 use parking_lot::Mutex;
 use std::{
     collections::BTreeSet,
@@ -72,10 +73,10 @@ impl LeadershipView {
     fn leadership_by_log(&self) -> Leadership {
         let Some(group) = &self.group else { return Leadership::default() };
         let metrics = group.raft.metrics();
-        let now = metrics.borrow();
+        let now = metrics.borrow_watched();
         let membership = now.membership_config.membership();
         let voters = membership.voter_ids().map(NodeId).collect();
-        let stand_bys = membership.learner_ids().map(NodeId).collect();
+        let stand_bys = membership.non_write_voter_ids().map(NodeId).collect();
         Leadership { term: now.current_term, leader: now.current_leader.map(NodeId), voters, stand_bys }
     }
 
@@ -110,9 +111,9 @@ impl LeadershipView {
     pub(crate) async fn changes(&self) {
         let Some(group) = &self.group else { return std::future::pending().await };
         let mut metrics = group.raft.metrics();
-        let of = |now: &RaftMetrics<u64, EmptyNode>| (now.current_term, now.current_leader);
-        let before = of(&metrics.borrow());
-        if metrics.wait_for(|now| of(now) != before).await.is_err() {
+        let of = |now: &RaftMetrics<TypeConfig>| (now.current_term, now.current_leader);
+        let before = of(&metrics.borrow_watched());
+        if metrics.wait_until(|now| of(now) != before).await.is_err() {
             std::future::pending().await
         }
     }
@@ -151,7 +152,7 @@ impl LeadershipView {
     pub(crate) fn voters_are_settled(&self) -> bool {
         let Some(group) = &self.group else { return true };
         let metrics = group.raft.metrics();
-        let now = metrics.borrow();
+        let now = metrics.borrow_watched();
         let known = &now.membership_config;
         known.membership().get_joint_config().len() <= 1 && *known.log_id() <= now.last_applied
     }
@@ -173,7 +174,7 @@ impl LeadershipView {
         let Some(group) = &self.group else { return false };
         let (state, term) = {
             let metrics = group.raft.metrics();
-            let now = metrics.borrow();
+            let now = metrics.borrow_watched();
             (now.state, now.current_term)
         };
         // Raft also stalls while the disk is slow.

@@ -15,7 +15,7 @@ use odeon_protocol::{
     planted::{self, Fault},
 };
 use odeon_sys::{clock::now, task::boxed};
-use openraft::ServerState;
+use openraft::{ServerState, rt::WatchReceiver};
 use std::{collections::BTreeSet, time::Duration};
 use tokio::{sync::mpsc, time::sleep};
 
@@ -25,7 +25,7 @@ const APPLY_POLL_INTERVAL: Duration = Duration::from_millis(2);
 pub(super) async fn confirm(group: &RaftGroup) -> bool {
     let (vote, state, membership) = {
         let metrics = group.raft.metrics();
-        let now = metrics.borrow();
+        let now = metrics.borrow_watched();
         (now.vote, now.state, now.membership_config.clone())
     };
     let is_able = !group.log.is_full() && group.pacing.lock().may_pulse(&group.log.write_times(), now());

@@ -14,6 +14,7 @@ use crate::{
     peers::{connections::Home, service::Answering},
     raft::pulse,
     shared::{ConventionCore, lineage, relay},
+    storage::RaftSnapshot,
     storage::level_of,
     wire::{ConventionReply, Request},
 };
@@ -37,10 +38,6 @@ use odeon_sys::{
 use odeon_transport::{
     quic::Publisher,
     tls::{PublicKey, Recovery},
-};
-use openraft::{
-    Snapshot,
-    raft::{AppendEntriesRequest, VoteRequest},
 };
 use parking_lot::Mutex;
 use std::{
@@ -93,7 +90,7 @@ impl Home for Server {
                             {
                                 return unchecked_leader();
                             }
-                            install(&shared, vote, Snapshot { meta, snapshot: Box::new(snapshot) }).await
+                            install(&shared, vote, RaftSnapshot { meta, snapshot: snapshot }).await
                         }
                         (Ok(_), _) => ConventionReply::Part,
                         (Err(why), _) => ConventionReply::Refused(why),
@@ -235,8 +232,10 @@ async fn answer(shared: &Arc<ConventionCore>, from: NodeId, address: SocketAddr,
         Request::Append(_) if !shared.lineage.may_follow(shared, from).await => unchecked_leader(),
         Request::Append(ref rpc) if !fork::may_append(shared, from, rpc).await => unchecked_leader(),
         Request::Vote(_) if !fork::may_elect(shared, from).await => unchecked_leader(),
-        Request::Pulse(_) if shared.forks.suspects(from) => unchecked_leader(),
-        Request::Append(_) | Request::Vote(_) | Request::Pulse(_) => answer_raft(shared, from, request).await,
+        Request::Pulse(_) | Request::Transfer(_) if shared.forks.suspects(from) => unchecked_leader(),
+        Request::Append(_) | Request::Vote(_) | Request::Pulse(_) | Request::Transfer(_) => {
+            answer_raft(shared, from, request).await
+        }
         Request::Snapshot { .. } | Request::Follow { .. } => {
             ConventionReply::Refused("this request is not valid as a plain call".into())
         }
@@ -268,9 +267,7 @@ fn not_senders_vote(from: NodeId, vote: &crate::storage::Vote) -> ConventionRepl
 
 async fn answer_raft(shared: &ConventionCore, from: NodeId, request: Request) -> ConventionReply {
     let Some(group) = &shared.group else { return no_voter() };
-    if let Request::Append(AppendEntriesRequest { vote, .. })
-    | Request::Vote(VoteRequest { vote, .. })
-    | Request::Pulse(vote) = &request
+    if let Some(vote) = request.vote()
         && !is_own(from, vote)
     {
         return not_senders_vote(from, vote);
@@ -282,19 +279,18 @@ async fn answer_raft(shared: &ConventionCore, from: NodeId, request: Request) ->
             if answer.is_ok() {
                 shared.leadership.fed();
             }
-            answer.map_or_else(|error| refused(&error), ConventionReply::Append)
+            answer.map_or_else(|error| refused(&error), |answer| ConventionReply::Append(answer.map_err(Into::into)))
         }
         Request::Vote(rpc) => group.raft.vote(rpc).await.map_or_else(|error| refused(&error), ConventionReply::Vote),
         Request::Pulse(vote) => pulse::answer(group, vote),
+        Request::Transfer(rpc) => {
+            group.raft.handle_transfer_leader(rpc).await.map_or_else(|error| refused(&error), ConventionReply::Transfer)
+        }
         _ => ConventionReply::Refused("this is not a Raft request".into()),
     }
 }
 
-async fn install(
-    shared: &ConventionCore,
-    vote: crate::storage::Vote,
-    snapshot: Snapshot<crate::storage::TypeConfig>,
-) -> ConventionReply {
+async fn install(shared: &ConventionCore, vote: crate::storage::Vote, snapshot: RaftSnapshot) -> ConventionReply {
     let Some(group) = &shared.group else { return no_voter() };
     match group.raft.install_full_snapshot(vote, snapshot).await {
         Ok(response) => ConventionReply::Snapshot(response.vote),
@@ -319,12 +315,12 @@ fn sign(directory: &Directory, node: NodeId, request: &[u8]) -> Option<Vec<u8>> 
     Some(leaf.to_vec())
 }
 
-/// Starts an election as soon as the other voters may grant their votes. A leader requests this if it is stopping or its disk is slow.
+/// Starts an election as soon as the other voters may grant their votes. A leader requests this if its disk is slow.
 fn stand(shared: &ConventionCore) -> ConventionReply {
     let Some(group) = shared.group.clone() else { return no_voter() };
     tokio::spawn(boxed(async move {
         sleep(TIMING.election_max + TIMING.heartbeat).await;
-        drop(group.raft.trigger().elect().await);
+        drop(group.raft.trigger().elect(false).await);
     }));
     ConventionReply::Done
 }

@@ -14,6 +14,7 @@ use crate::{
 };
 use odeon_cluster::directory::{History, Lineage, Member, Standing};
 use odeon_protocol::{Boot, NodeId};
+use openraft::rt::WatchReceiver;
 use parking_lot::Mutex;
 use std::{
     collections::BTreeSet,
@@ -51,7 +52,7 @@ impl LineageCheck {
         if membership.voter_ids().eq([shared.me.0]) {
             // A host can get its state replica before it becomes a standby, and the copy may be from that moment.
             let replicas = group.machine.read().directory.replicas().members();
-            let others: BTreeSet<NodeId> = membership.learner_ids().map(NodeId).chain(replicas).collect();
+            let others: BTreeSet<NodeId> = membership.non_write_voter_ids().map(NodeId).chain(replicas).collect();
             for standby in others.into_iter().filter(|other| *other != shared.me) {
                 let Some(theirs) = ask(shared, standby, standby).await else { continue };
                 if history(group, standby).since(theirs) == Lineage::RolledBack {
@@ -102,7 +103,7 @@ pub(crate) async fn answer(shared: &ConventionCore, standby: NodeId) -> Conventi
     let Some(group) = &shared.group else { return ConventionReply::Refused("this agent has no Raft log".into()) };
     if standby != shared.me {
         let (logged, mut metrics) = (group.log.last_index(), group.raft.metrics());
-        let applied = metrics.wait_for(|now| now.last_applied.is_some_and(|entry| entry.index >= logged));
+        let applied = metrics.wait_until(|now| now.last_applied.is_some_and(|entry| entry.index >= logged));
         _ = timeout(APPLY_TIMEOUT, applied).await.map(drop);
     }
     let history = history(group, standby);

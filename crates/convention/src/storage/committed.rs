@@ -59,19 +59,19 @@ impl CommittedLog<'_> {
 #[cfg(test)]
 mod tests {
     use super::{
-        super::{CommandBatch, Medium, open},
+        super::{CommandBatch, LeaderId, Medium, open},
         *,
     };
     use odeon_sys::medium::SimulatedDisk;
     use openraft::{
-        EntryPayload, LeaderId,
+        EntryPayload,
         storage::{RaftLogStorage, RaftLogStorageExt},
     };
     use std::sync::Arc;
     use tokio::sync::watch;
 
     fn entry(term: u64, index: u64) -> LogEntry {
-        LogEntry { log_id: LogId::new(LeaderId::new(term, 1), index), payload: EntryPayload::Blank }
+        LogEntry { log_id: LogId::new(LeaderId { term, node_id: 1 }, index), payload: EntryPayload::Blank }
     }
 
     #[test]

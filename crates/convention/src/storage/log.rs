@@ -1,7 +1,7 @@
 //! Implements openraft's log storage on top of the writer.
 
 use super::{
-    LogEntry, LogId, Medium, OpenError, StorageError, Store, TypeConfig, Vote,
+    LogEntry, LogId, Medium, OpenError, Store, TypeConfig, Vote,
     committed::{CommittedLog, EntryMark},
     machine::{DirectoryMachine, SharedMachine},
     writer::Write,
@@ -9,9 +9,9 @@ use super::{
 use odeon_cluster::slow_disks::WriteTimes;
 use odeon_protocol::{erase::CollectTree, limits::LOG_BYTES};
 use openraft::{
-    EntryPayload, LogState, OptionalSend, RaftLogReader, StorageIOError,
+    EntryPayload, LogState, OptionalSend, RaftLogReader,
     raft::AppendEntriesRequest,
-    storage::{LogFlushed, RaftLogStorage},
+    storage::{IOFlushed, RaftLogStorage},
 };
 use parking_lot::RwLock;
 use std::{collections::BTreeMap, fmt::Debug, io, ops::RangeBounds, sync::Arc};
@@ -20,7 +20,7 @@ use tokio::sync::watch;
 /// The Raft log. Entries that are not purged are kept both in memory and on disk.
 #[derive(Clone, Debug)]
 pub(crate) struct RaftLog {
-    store: Store,
+    pub(super) store: Store,
     shared: Arc<RwLock<LogCache>>,
 }
 
@@ -100,15 +100,6 @@ impl RaftLog {
 }
 
 impl RaftLog {
-    /// Makes a restarted leader a candidate. After its re-election, it first commits an entry of the new term. openraft would otherwise let
-    /// it continue in its old term without knowing which entries of that term are committed. Its reads and its view of the leases could
-    /// then be older than its own commits.
-    pub(crate) fn stand_again(&self, me: u64) {
-        if let Some(vote) = self.shared.write().vote.as_mut().filter(|vote| vote.leader_id().voted_for() == Some(me)) {
-            vote.committed = false;
-        }
-    }
-
     /// Returns the vote that is on disk.
     pub(crate) fn vote(&self) -> Option<Vote> {
         self.shared.read().vote
@@ -139,12 +130,16 @@ impl RaftLogReader<TypeConfig> for RaftLog {
     async fn try_get_log_entries<R: RangeBounds<u64> + Clone + Debug + OptionalSend>(
         &mut self,
         range: R,
-    ) -> Result<Vec<LogEntry>, StorageError> {
+    ) -> io::Result<Vec<LogEntry>> {
         Ok(self.shared.read().entries.range(range).map(|(_, entry)| entry.clone()).collect())
     }
 
+    async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
+        Ok(self.shared.read().vote)
+    }
+
     /// Returns as many entries as fit into [`LOG_BYTES`], but at least one.
-    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> Result<Vec<LogEntry>, StorageError> {
+    async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<LogEntry>> {
         let (kept, mut bytes) = (self.shared.read(), 0);
         let fits = |(_, entry): &(&u64, &LogEntry)| {
             let is_first = bytes == 0;
@@ -161,7 +156,7 @@ impl RaftLogReader<TypeConfig> for RaftLog {
 impl RaftLogStorage<TypeConfig> for RaftLog {
     type LogReader = Self;
 
-    async fn get_log_state(&mut self) -> Result<LogState<TypeConfig>, StorageError> {
+    async fn get_log_state(&mut self) -> io::Result<LogState<TypeConfig>> {
         let kept = self.shared.read();
         let last = kept.entries.last_key_value().map(|(_, entry)| entry.log_id);
         Ok(LogState { last_purged_log_id: kept.purged, last_log_id: last.or(kept.purged) })
@@ -171,55 +166,48 @@ impl RaftLogStorage<TypeConfig> for RaftLog {
         self.clone()
     }
 
-    async fn save_vote(&mut self, vote: &Vote) -> Result<(), StorageError> {
+    async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
         let vote = *vote;
-        self.store
-            .written(|done| Write::Vote { vote, done })
-            .await
-            .map_err(|error| StorageIOError::write_vote(&error))?;
+        self.store.written(|done| Write::Vote { vote, done }).await?;
         self.shared.write().vote = Some(vote);
         Ok(())
     }
 
-    async fn read_vote(&mut self) -> Result<Option<Vote>, StorageError> {
-        Ok(self.shared.read().vote)
-    }
-
-    async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), StorageError> {
+    async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
         self.store.note_committed(committed);
         Ok(())
     }
 
-    async fn read_committed(&mut self) -> Result<Option<LogId>, StorageError> {
+    async fn read_committed(&mut self) -> io::Result<Option<LogId>> {
         Ok(self.store.committed())
     }
 
-    async fn append<I>(&mut self, entries: I, callback: LogFlushed<TypeConfig>) -> Result<(), StorageError>
+    /// Returns only when the entries are on disk. So a leader whose disk is full stops its heartbeats and is replaced, and the commit
+    /// index on disk never points past the log.
+    async fn append<I>(&mut self, entries: I, callback: IOFlushed<TypeConfig>) -> io::Result<()>
     where
         I: IntoIterator<Item = LogEntry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
         let entries: Vec<LogEntry> = entries.into_iter().collect();
         self.shared.write().entries.extend(entries.iter().map(|entry| (entry.log_id.index, entry.clone())));
-        self.store.write(Write::Append { entries, done: callback }).map_err(|error| write_logs(&error))
+        self.store.written(|done| Write::Append { entries, done }).await?;
+        callback.io_completed(Ok(()));
+        Ok(())
     }
 
-    async fn truncate(&mut self, log_id: LogId) -> Result<(), StorageError> {
-        self.shared.write().entries.split_off(&log_id.index);
-        let from = log_id.index;
-        self.store.written(|done| Write::Truncate { from, done }).await.map_err(|error| write_logs(&error))
+    async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
+        let from = last.map_or(0, |last| last.index + 1);
+        self.shared.write().entries.split_off(&from);
+        self.store.written(|done| Write::Truncate { from, done }).await
     }
 
-    async fn purge(&mut self, upto: LogId) -> Result<(), StorageError> {
+    async fn purge(&mut self, upto: LogId) -> io::Result<()> {
         {
             let mut kept = self.shared.write();
             kept.entries = kept.entries.split_off(&(upto.index + 1));
             kept.purged = Some(upto);
         }
-        self.store.write(Write::Purge { upto }).map_err(|error| write_logs(&error))
+        self.store.write(Write::Purge { upto })
     }
-}
-
-fn write_logs(error: &io::Error) -> StorageError {
-    StorageIOError::write_logs(error).into()
 }

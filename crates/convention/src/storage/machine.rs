@@ -1,15 +1,16 @@
 //! openraft's state machine: the directory, its snapshots, and the recent entries that followers resume from.
 
 use super::{
-    BatchAnswers, LogEntry, LogId, Membership, SnapshotMeta, StorageError, Store, TypeConfig,
+    BatchAnswers, LogEntry, LogId, Membership, RaftSnapshot, SnapshotMeta, Store, TypeConfig,
     file::Snapshot,
     writer::{SnapshotPart, Write},
 };
+use futures_util::{Stream, TryStreamExt};
 use odeon_cluster::directory::{Answer, Command, Delta, Directory, Feed};
 use odeon_protocol::NodeId;
 use openraft::{
-    EntryPayload, OptionalSend, RaftSnapshotBuilder, Snapshot as RaftSnapshot, StorageIOError,
-    storage::RaftStateMachine,
+    EntryPayload, OptionalSend, RaftSnapshotBuilder,
+    storage::{EntryResponder, RaftStateMachine},
 };
 use parking_lot::{RwLock, RwLockReadGuard};
 use std::{io, sync::Arc};
@@ -111,6 +112,14 @@ impl SharedMachine {
         self.machine.read()
     }
 
+    /// Applies a committed entry, and wakes the readers that wait for it.
+    pub(crate) fn apply_entry(&self, entry: LogEntry) -> BatchAnswers {
+        let answers = self.machine.write().apply(entry);
+        let version = self.read().directory.version();
+        announce(&self.version, version);
+        answers
+    }
+
     /// Writes a snapshot to disk, `at_once` parts at a time.
     pub(super) async fn keep(&self, about: &SnapshotMeta, directory: &Directory, at_once: usize) -> io::Result<()> {
         let mut parts = SnapshotPart::all(about, directory).peekable();
@@ -130,68 +139,58 @@ impl SharedMachine {
 }
 
 impl RaftStateMachine<TypeConfig> for SharedMachine {
+    type SnapshotData = Directory;
     type SnapshotBuilder = Self;
 
-    async fn applied_state(&mut self) -> Result<(Option<LogId>, Membership), StorageError> {
+    async fn applied_state(&mut self) -> io::Result<(Option<LogId>, Membership)> {
         let machine = self.machine.read();
         Ok((machine.applied, machine.membership.clone()))
     }
 
-    async fn apply<I>(&mut self, entries: I) -> Result<Vec<BatchAnswers>, StorageError>
+    async fn apply<S>(&mut self, mut entries: S) -> io::Result<()>
     where
-        I: IntoIterator<Item = LogEntry> + OptionalSend,
-        I::IntoIter: OptionalSend,
+        S: Stream<Item = io::Result<EntryResponder<TypeConfig>>> + Unpin + OptionalSend,
     {
-        let mut machine = self.machine.write();
-        let answers = entries.into_iter().map(|entry| machine.apply(entry)).collect();
-        let version = machine.directory.version();
-        drop(machine);
-        announce(&self.version, version);
-        Ok(answers)
+        while let Some((entry, responder)) = entries.try_next().await? {
+            let answers = self.apply_entry(entry);
+            if let Some(responder) = responder {
+                responder.send(answers);
+            }
+        }
+        Ok(())
     }
 
     async fn get_snapshot_builder(&mut self) -> Self {
         self.clone()
     }
 
-    async fn begin_receiving_snapshot(&mut self) -> Result<Box<Directory>, StorageError> {
-        Ok(Box::default())
-    }
-
-    async fn install_snapshot(&mut self, about: &SnapshotMeta, directory: Box<Directory>) -> Result<(), StorageError> {
-        self.machine.write().restore(about, (*directory).clone());
+    async fn install_snapshot(&mut self, about: &SnapshotMeta, directory: Directory) -> io::Result<()> {
+        self.machine.write().restore(about, directory.clone());
         // Raft waits until the snapshot is on disk.
-        self.keep(about, &directory, INSTALLED_AT_ONCE).await.map_err(|error| write_failed(about, &error))?;
+        self.keep(about, &directory, INSTALLED_AT_ONCE).await?;
         announce(&self.version, self.machine.read().directory.version());
         Ok(())
     }
 
-    async fn get_current_snapshot(&mut self) -> Result<Option<RaftSnapshot<TypeConfig>>, StorageError> {
+    async fn get_current_snapshot(&mut self) -> io::Result<Option<RaftSnapshot>> {
         let machine = self.machine.read();
-        let whole =
-            |(about, directory): &Snapshot| RaftSnapshot { meta: about.clone(), snapshot: Box::new(directory.clone()) };
+        let whole = |(about, directory): &Snapshot| RaftSnapshot { meta: about.clone(), snapshot: directory.clone() };
         Ok(machine.snapshot.as_ref().map(whole))
     }
 }
 
 impl RaftSnapshotBuilder<TypeConfig> for SharedMachine {
-    async fn build_snapshot(&mut self) -> Result<RaftSnapshot<TypeConfig>, StorageError> {
+    type SnapshotData = Directory;
+
+    async fn build_snapshot(&mut self) -> io::Result<RaftSnapshot> {
         let (meta, directory) = {
             let machine = self.machine.read();
-            let meta = SnapshotMeta {
-                last_log_id: machine.applied,
-                last_membership: machine.membership.clone(),
-                snapshot_id: machine.applied.map_or(0, |applied| applied.index).to_string(),
-            };
+            let meta = SnapshotMeta { last_log_id: machine.applied, last_membership: machine.membership.clone() };
             (meta, machine.directory.clone())
         };
-        self.keep(&meta, &directory, 1).await.map_err(|error| write_failed(&meta, &error))?;
-        Ok(RaftSnapshot { meta, snapshot: Box::new(directory) })
+        self.keep(&meta, &directory, 1).await?;
+        Ok(RaftSnapshot { meta, snapshot: directory })
     }
-}
-
-fn write_failed(about: &SnapshotMeta, error: &io::Error) -> StorageError {
-    StorageIOError::write_snapshot(Some(about.signature()), error).into()
 }
 
 /// Raises the version that readers wait on.

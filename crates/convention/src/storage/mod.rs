@@ -24,6 +24,7 @@ pub use rebuild::{Beginning, VoterFile};
 use writer::Store;
 
 use odeon_cluster::directory::{Answer, Command, Declaration, Directory};
+use openraft::type_config::alias;
 use serde::{Deserialize, Serialize};
 use std::{fmt, sync::Arc};
 
@@ -34,8 +35,6 @@ openraft::declare_raft_types!(
         R = BatchAnswers,
         NodeId = u64,
         Node = openraft::EmptyNode,
-        Entry = openraft::Entry<TypeConfig>,
-        SnapshotData = Directory,
         AsyncRuntime = crate::runtime::Runtime,
 );
 
@@ -72,12 +71,13 @@ impl fmt::Display for CommandBatch {
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct BatchAnswers(pub(crate) Vec<Answer>);
 
-pub(crate) type LogEntry = openraft::Entry<TypeConfig>;
-pub(crate) type LogId = openraft::LogId<u64>;
-pub(crate) type Vote = openraft::Vote<u64>;
-pub(crate) type Membership = openraft::StoredMembership<u64, openraft::EmptyNode>;
-pub(crate) type SnapshotMeta = openraft::SnapshotMeta<u64, openraft::EmptyNode>;
-pub(crate) type StorageError = openraft::StorageError<u64>;
+pub(crate) type LeaderId = alias::LeaderIdOf<TypeConfig>;
+pub(crate) type LogEntry = alias::EntryOf<TypeConfig>;
+pub(crate) type LogId = alias::LogIdOf<TypeConfig>;
+pub(crate) type Vote = alias::VoteOf<TypeConfig>;
+pub(crate) type Membership = alias::StoredMembershipOf<TypeConfig>;
+pub(crate) type SnapshotMeta = alias::SnapshotMetaOf<TypeConfig>;
+pub(crate) type RaftSnapshot = alias::SnapshotOf<TypeConfig, Directory>;
 
 #[cfg(test)]
 pub(crate) mod tests;

@@ -6,14 +6,14 @@
 //!   old one.
 
 use super::{
-    LogId, Membership, OpenError, SnapshotMeta, Vote,
+    LeaderId, LogId, Membership, OpenError, SnapshotMeta, Vote,
     file::{FoundFile, read_file, write_file},
     machine::DirectoryMachine,
 };
 use odeon_cluster::directory::Directory;
 use odeon_protocol::{NodeId, erase::CollectTree};
 use odeon_sys::medium::Medium;
-use openraft::{EntryPayload, LeaderId};
+use openraft::EntryPayload;
 use std::collections::BTreeSet;
 
 /// The contents of a voter's file.
@@ -98,13 +98,9 @@ pub struct Beginning {
 impl Beginning {
     /// Creates and syncs the file, readable only by its owner. The file must not exist yet.
     pub fn write(&self, medium: &Medium) -> Result<(), OpenError> {
-        let log_id = LogId::new(LeaderId::new(self.term, self.voter.0), self.index);
-        let voters = openraft::Membership::new(vec![BTreeSet::from([self.voter.0])], ());
-        let meta = SnapshotMeta {
-            last_log_id: Some(log_id),
-            last_membership: Membership::new(Some(log_id), voters),
-            snapshot_id: format!("recovery-{}", self.recovery),
-        };
+        let log_id = LogId::new(LeaderId { term: self.term, node_id: self.voter.0 }, self.index);
+        let voters = BTreeSet::from([self.voter.0]).into();
+        let meta = SnapshotMeta { last_log_id: Some(log_id), last_membership: Membership::new(Some(log_id), voters) };
         write_file(
             medium,
             &FoundFile {

@@ -10,9 +10,9 @@ use odeon_protocol::{
 };
 use odeon_sys::medium::SimulatedDisk;
 use openraft::{
-    EntryPayload, LeaderId, RaftLogReader, RaftSnapshotBuilder,
+    EntryPayload, RaftLogReader, RaftSnapshotBuilder, StorageError,
     storage::{RaftLogStorage, RaftLogStorageExt, RaftStateMachine},
-    testing::{StoreBuilder, Suite},
+    testing::log::{StoreBuilder, Suite},
 };
 use std::{collections::BTreeSet, path::Path, time::Duration};
 use tempfile::TempDir;
@@ -25,16 +25,20 @@ fn open_in(dir: &Path) -> (RaftLog, SharedMachine) {
 struct Builder;
 
 impl StoreBuilder<TypeConfig, RaftLog, SharedMachine, TempDir> for Builder {
-    async fn build(&self) -> Result<(TempDir, RaftLog, SharedMachine), StorageError> {
+    async fn build(&self) -> Result<(TempDir, RaftLog, SharedMachine), StorageError<TypeConfig>> {
         let dir = tempfile::tempdir().unwrap();
         let (log, machine) = open_in(dir.path());
+        // The suite purges entries that no snapshot covers, and then appends. The writer would wait for that snapshot (PE-2).
+        for part in writer::SnapshotPart::all(&snapshots::about(u64::MAX), &Directory::default()) {
+            log.store.written(|done| writer::Write::Part { part, done }).await.unwrap();
+        }
         Ok((dir, log, machine))
     }
 }
 
-#[test]
-fn the_storage_passes_openrafts_test_suite() {
-    Suite::test_all(Builder).unwrap();
+#[tokio::test]
+async fn the_storage_passes_openrafts_test_suite() {
+    Suite::test_all(Builder).await.unwrap();
 }
 
 fn founding() -> Command {
@@ -72,7 +76,7 @@ fn claim_with(args: usize) -> Command {
 }
 
 pub(crate) fn entry(index: u64, commands: Vec<Command>) -> LogEntry {
-    let log_id = LogId::new(LeaderId::new(1, 1), index);
+    let log_id = LogId::new(LeaderId { term: 1, node_id: 1 }, index);
     LogEntry { log_id, payload: EntryPayload::Normal(CommandBatch(Arc::new(commands))) }
 }
 
@@ -85,10 +89,10 @@ async fn writes_survive_reopening_the_file() {
         assert!(log.is_pristine());
         log.save_vote(&vote).await.unwrap();
         log.blocking_append([entry(1, vec![founding()]), entry(2, Vec::new()), entry(3, Vec::new())]).await.unwrap();
-        machine.apply([entry(1, vec![founding()])]).await.unwrap();
+        machine.apply_entry(entry(1, vec![founding()]));
         machine.get_snapshot_builder().await.build_snapshot().await.unwrap();
-        log.purge(LogId::new(LeaderId::new(1, 1), 1)).await.unwrap();
-        log.truncate(LogId::new(LeaderId::new(1, 1), 3)).await.unwrap();
+        log.purge(LogId::new(LeaderId { term: 1, node_id: 1 }, 1)).await.unwrap();
+        log.truncate_after(Some(LogId::new(LeaderId { term: 1, node_id: 1 }, 2))).await.unwrap();
         log.close().await;
     }
     let (mut log, mut machine) = open_in(dir.path());
@@ -239,8 +243,9 @@ async fn a_snapshot_of_a_higher_level_is_refused_although_it_decodes() {
 async fn survivor(dir: &Path) -> std::path::PathBuf {
     let (mut log, _) = open_in(dir);
     // A fourth host is a standby.
-    let voters = openraft::Membership::new(vec![BTreeSet::from([1, 2, 3])], BTreeSet::from([1, 2, 3, 4]));
-    let first = LogEntry { log_id: LogId::new(LeaderId::new(1, 1), 0), payload: EntryPayload::Membership(voters) };
+    let voters = openraft::Membership::new_with_defaults(vec![BTreeSet::from([1, 2, 3])], [4]);
+    let first =
+        LogEntry { log_id: LogId::new(LeaderId { term: 1, node_id: 1 }, 0), payload: EntryPayload::Membership(voters) };
     let token = |id| Token { id: TokenId(id), role: Role::Voter, admin: false, expires: 9, uses: None };
     let create = |id| Command::CreateToken { token: token(id), secret: Secret(vec![7; 32]), now: 0 };
     log.save_vote(&Vote::new(4, 2)).await.unwrap();

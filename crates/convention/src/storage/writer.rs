@@ -4,7 +4,7 @@
 //!   meanwhile, so this host neither votes nor leads. Every other failure is permanent, including a failed fsync.
 
 use super::{
-    LogEntry, LogId, SnapshotMeta, TypeConfig, Vote,
+    LogEntry, LogId, SnapshotMeta, Vote,
     file::{CACHE_BYTES, FoundFile, OpenError, index_of, put, read_all},
     pending::PendingWrites,
 };
@@ -18,7 +18,6 @@ use odeon_sys::{
     queue::Queue,
     task::boxed,
 };
-use openraft::storage::LogFlushed;
 use parking_lot::Mutex;
 use redb::Database;
 use std::{
@@ -45,7 +44,7 @@ type WriteDone = oneshot::Sender<io::Result<()>>;
 pub(super) enum Write {
     Append {
         entries: Vec<LogEntry>,
-        done: LogFlushed<TypeConfig>,
+        done: WriteDone,
     },
     Vote {
         vote: Vote,
@@ -363,8 +362,10 @@ impl Write {
         match self {
             Self::Close { done } => drop(done.send(())),
             Self::Purge { .. } | Self::Committed => {}
-            Self::Append { done, .. } => done.log_io_completed(result),
-            Self::Vote { done, .. } | Self::Truncate { done, .. } | Self::Part { done, .. } => drop(done.send(result)),
+            Self::Append { done, .. }
+            | Self::Vote { done, .. }
+            | Self::Truncate { done, .. }
+            | Self::Part { done, .. } => drop(done.send(result)),
         }
     }
 }

@@ -17,7 +17,7 @@ fn id(index: u64) -> LogId {
 }
 
 pub(crate) fn about(index: u64) -> SnapshotMeta {
-    SnapshotMeta { last_log_id: Some(id(index)), snapshot_id: index.to_string(), ..SnapshotMeta::default() }
+    SnapshotMeta { last_log_id: Some(id(index)), ..SnapshotMeta::default() }
 }
 
 /// Returns a name directory with this many names.
@@ -56,7 +56,7 @@ async fn the_log_does_not_wait_for_a_large_snapshot() {
     let disk = SimulatedDisk::default();
     let (mut log, mut machine) = on(&disk);
     let large = directory(20_000);
-    machine.install_snapshot(&about(5), Box::new(large.clone())).await.unwrap();
+    machine.install_snapshot(&about(5), large.clone()).await.unwrap();
     disk.set_sync(SYNC);
     let began = Instant::now();
     let mut builder = machine.get_snapshot_builder().await;
@@ -91,12 +91,12 @@ async fn the_log_is_purged_only_once_the_snapshot_is_on_disk() {
         let whole = directory(3);
         if loses_power {
             disk.cut_power(0);
-            machine.install_snapshot(&about(10), Box::new(whole)).await.unwrap_err();
+            machine.install_snapshot(&about(10), whole).await.unwrap_err();
             assert!(append.await.unwrap().is_err());
             log.close().await;
             disk.restore_power(|| true);
         } else {
-            machine.install_snapshot(&about(10), Box::new(whole)).await.unwrap();
+            machine.install_snapshot(&about(10), whole).await.unwrap();
             append.await.unwrap().unwrap();
             log.close().await;
         }
@@ -118,11 +118,11 @@ async fn a_snapshot_never_replaces_a_newer_one() {
     let disk = SimulatedDisk::default();
     let (log, mut machine) = on(&disk);
     let later = directory(9);
-    machine.install_snapshot(&about(10), Box::new(later.clone())).await.unwrap();
+    machine.install_snapshot(&about(10), later.clone()).await.unwrap();
     // An older snapshot, which was started earlier, finishes last.
     machine.keep(&about(4), &directory(2), 1).await.unwrap();
     let current = machine.get_current_snapshot().await.unwrap().unwrap();
-    assert_eq!((current.meta.last_log_id, *current.snapshot), (Some(id(10)), later.clone()));
+    assert_eq!((current.meta.last_log_id, current.snapshot), (Some(id(10)), later.clone()));
     log.close().await;
     let (_log, machine) = on(&disk);
     assert_eq!(machine.read().directory, later);
@@ -132,7 +132,7 @@ async fn a_snapshot_never_replaces_a_newer_one() {
 async fn a_snapshot_that_lacks_a_part_is_refused() {
     let dir = tempfile::tempdir().unwrap();
     let (log, mut machine) = open_in(dir.path());
-    machine.install_snapshot(&about(10), Box::new(directory(9))).await.unwrap();
+    machine.install_snapshot(&about(10), directory(9)).await.unwrap();
     log.close().await;
     let path = dir.path().join("directory.redb");
     let write = redb::Database::open(&path).unwrap().begin_write().unwrap();
