@@ -1,8 +1,10 @@
 """`odeon.run` without an agent: states, signals, exits and warnings."""
 
+import multiprocessing
 import signal
 import subprocess
 import sys
+import time
 
 import pytest
 
@@ -49,6 +51,20 @@ def test_a_second_process_on_the_folder_is_refused(tmp_path):
         printed, logged = output_of(tmp_path)
         assert printed == "" and "in use by another program" in logged and "Traceback" not in logged
     assert output_of(tmp_path)[0] == "2\n"
+
+
+@pytest.mark.filterwarnings("ignore:.*fork:DeprecationWarning")
+async def test_a_forked_process_does_not_keep_a_closed_folder_locked(tmp_path):
+    child = multiprocessing.get_context("fork").Process(target=time.sleep, args=(30,), daemon=True)
+    async with odeon.local(states=tmp_path) as system:
+        await system.named(Counter, 1).ask(Add(1))
+        child.start()
+    try:
+        async with odeon.local(states=tmp_path) as system:
+            assert (await system.named(Counter, 1).ask(Get())).value == 1
+    finally:
+        child.kill()
+        child.join()
 
 
 async def test_a_local_system_starts_a_durable_actor_only_with_a_folder_or_in_memory(tmp_path):

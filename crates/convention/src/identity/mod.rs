@@ -29,15 +29,12 @@ use odeon_protocol::{
     Boot, ConventionId, NodeId,
     checked_json::{self, Checked},
 };
-use odeon_transport::os::create_private_folder;
+use odeon_transport::os::{FileLock, create_private_folder};
 use parking_lot::Mutex;
-use rustix::{
-    fs::{FlockOperation, flock},
-    process::geteuid,
-};
+use rustix::process::geteuid;
 use serde::{Deserialize, Serialize};
 use std::{
-    fs::{self, File, OpenOptions},
+    fs::{self, File, OpenOptions, TryLockError},
     io::{self, Write},
     os::unix::fs::{MetadataExt, OpenOptionsExt},
     path::{Path, PathBuf},
@@ -140,7 +137,7 @@ pub struct DataDir {
     record: Mutex<IdentityRecord>,
     /// Held while the record is being changed. The value is whether the data directory is closed.
     writing: Mutex<bool>,
-    lock: Mutex<Option<File>>,
+    lock: Mutex<Option<FileLock>>,
 }
 
 impl std::fmt::Debug for IdentityRecord {
@@ -227,7 +224,7 @@ impl DataDir {
     /// Returns `Io` for file system errors.
     pub fn create(
         path: &Path,
-        lock: File,
+        lock: FileLock,
         host: &str,
         key: String,
         belonging: Belonging,
@@ -248,7 +245,7 @@ impl DataDir {
         Ok(Self::of(path, record, lock))
     }
 
-    fn of(path: &Path, record: IdentityRecord, lock: File) -> Self {
+    fn of(path: &Path, record: IdentityRecord, lock: FileLock) -> Self {
         Self {
             path: path.to_owned(),
             host: record.host.clone(),
@@ -449,13 +446,13 @@ pub fn has_cluster_files(path: &Path) -> bool {
 }
 
 /// Locks the data directory of a stopped agent, without reading it.
-pub fn lock_stopped(path: &Path) -> Result<File, DataDirError> {
+pub fn lock_stopped(path: &Path) -> Result<FileLock, DataDirError> {
     check_owner(path)?;
     lock(path)
 }
 
 /// Creates and locks a data directory that belongs to no host yet.
-pub fn lock_empty(path: &Path) -> Result<File, DataDirError> {
+pub fn lock_empty(path: &Path) -> Result<FileLock, DataDirError> {
     let io = |source| DataDirError::Io { path: path.to_owned(), doing: "create", source };
     create_private_folder(path).map_err(io)?;
     let lock = lock_stopped(path)?;
@@ -472,15 +469,11 @@ fn check_owner(path: &Path) -> Result<(), DataDirError> {
     if me != 0 || owner == me { Ok(()) } else { Err(DataDirError::OtherOwner { path: path.to_owned(), owner, me }) }
 }
 
-fn lock(path: &Path) -> Result<File, DataDirError> {
-    let io = |source| DataDirError::Io { path: path.to_owned(), doing: "lock", source };
-    let file =
-        OpenOptions::new().create(true).truncate(false).write(true).mode(0o600).open(path.join(LOCK)).map_err(io)?;
-    match flock(&file, FlockOperation::NonBlockingLockExclusive) {
-        Ok(()) => Ok(file),
-        Err(rustix::io::Errno::WOULDBLOCK) => Err(DataDirError::InUse(path.to_owned())),
-        Err(error) => Err(io(error.into())),
-    }
+fn lock(path: &Path) -> Result<FileLock, DataDirError> {
+    FileLock::acquire(&path.join(LOCK)).map_err(|error| match error {
+        TryLockError::WouldBlock => DataDirError::InUse(path.to_owned()),
+        TryLockError::Error(source) => DataDirError::Io { path: path.to_owned(), doing: "lock", source },
+    })
 }
 
 fn read(path: &Path) -> Result<Option<IdentityRecord>, DataDirError> {

@@ -21,10 +21,12 @@ use odeon_convention::{
 use odeon_protocol::{ConventionId, level::FEATURE_LEVEL};
 use odeon_store::offline;
 use odeon_sys::clock::{unix_now, wall};
-use odeon_transport::tls::{Authority, NodeKey};
+use odeon_transport::{
+    os::FileLock,
+    tls::{Authority, NodeKey},
+};
 use std::{
-    fs::{self, File},
-    io,
+    fs, io,
     path::{Path, PathBuf},
 };
 use tokio::time::sleep;
@@ -48,7 +50,7 @@ pub struct Remains {
 #[derive(Debug)]
 pub struct DamagedHost {
     path: PathBuf,
-    lock: File,
+    lock: FileLock,
     log: Option<VoterFile>,
     /// What the new host begins with.
     pub remains: Remains,

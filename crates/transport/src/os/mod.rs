@@ -20,6 +20,7 @@
 mod folder;
 #[cfg(all(target_os = "linux", not(odeon_portable)))]
 mod linux;
+mod lock;
 #[cfg(any(not(target_os = "linux"), odeon_portable, test))]
 mod portable;
 #[cfg(test)]
@@ -31,6 +32,7 @@ use linux as native;
 use portable as native;
 
 pub use folder::create_private_folder;
+pub use lock::FileLock;
 #[cfg(feature = "quic")]
 pub(crate) use native::grow_socket_buffers;
 pub(crate) use native::{

@@ -6,11 +6,11 @@
 //! writing. A marked folder therefore has a directory of that name.
 
 use super::folder::sync_folder;
-use rustix::fs::{FlockOperation, flock};
+use odeon_transport::os::FileLock;
 use std::{
-    fs::{self, File, OpenOptions},
+    fs::{self, TryLockError},
     io::{self, Read},
-    os::unix::fs::{FileExt, OpenOptionsExt},
+    os::unix::fs::FileExt,
     path::Path,
 };
 
@@ -40,16 +40,16 @@ pub(super) enum LockError {
 
 /// Keeps other programs out of a folder until it is dropped.
 pub(super) struct FolderLock {
-    _format: File,
+    _format: FileLock,
     /// An earlier release may have opened this file just before it was replaced.
-    _old_lock: Option<File>,
+    _old_lock: Option<FileLock>,
 }
 
 impl FolderLock {
     pub(super) fn acquire(folder: &Path) -> Result<Self, LockError> {
-        let mut format = lock(&folder.join(FORMAT_FILE))?;
+        let format = lock(&folder.join(FORMAT_FILE))?;
         let mut text = Vec::new();
-        format.read_to_end(&mut text)?;
+        format.file().read_to_end(&mut text)?;
         match String::from_utf8_lossy(&text).trim().parse() {
             Ok(later) if later > FORMAT => return Err(LockError::LaterFormat(later)),
             Err(_) if !text.is_empty() => return Err(LockError::Damaged),
@@ -57,21 +57,22 @@ impl FolderLock {
         }
         let old_lock = shut_out_earlier_releases(folder)?;
         if text.is_empty() {
-            format.write_all_at(format!("{FORMAT}\n").as_bytes(), 0)?;
-            format.sync_data()?;
+            format.file().write_all_at(format!("{FORMAT}\n").as_bytes(), 0)?;
+            format.file().sync_data()?;
         }
         Ok(Self { _format: format, _old_lock: old_lock })
     }
 }
 
-fn lock(path: &Path) -> Result<File, LockError> {
-    let file = OpenOptions::new().create(true).truncate(false).read(true).write(true).mode(0o600).open(path)?;
-    flock(&file, FlockOperation::NonBlockingLockExclusive).map_err(|_| LockError::InUse)?;
-    Ok(file)
+fn lock(path: &Path) -> Result<FileLock, LockError> {
+    FileLock::acquire(path).map_err(|error| match error {
+        TryLockError::WouldBlock => LockError::InUse,
+        TryLockError::Error(error) => LockError::Io(error),
+    })
 }
 
 /// Replaces the old lock file with a directory, unless that was done before. Returns the locked file.
-fn shut_out_earlier_releases(folder: &Path) -> Result<Option<File>, LockError> {
+fn shut_out_earlier_releases(folder: &Path) -> Result<Option<FileLock>, LockError> {
     let path = folder.join(OLD_LOCK);
     if path.is_dir() {
         return Ok(None);
