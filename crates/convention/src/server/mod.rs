@@ -90,7 +90,7 @@ impl Home for Server {
                             {
                                 return unchecked_leader();
                             }
-                            install(&shared, vote, RaftSnapshot { meta, snapshot: snapshot }).await
+                            install(&shared, vote, RaftSnapshot { meta, snapshot }).await
                         }
                         (Ok(_), _) => ConventionReply::Part,
                         (Err(why), _) => ConventionReply::Refused(why),
