@@ -261,7 +261,7 @@ fn rust_in_the_book_is_compiled() {
     }
 }
 
-/// These words were part of a private vocabulary that readers had to decode. `docs/glossary.md` has the terms to use.
+/// These words were part of a private vocabulary that readers had to decode. `docs/concepts.md` has the terms to use.
 #[test]
 fn comments_and_messages_avoid_the_old_dialect() {
     #[rustfmt::skip]

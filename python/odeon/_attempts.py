@@ -28,7 +28,7 @@ RUNNERS: dict[System, "AttemptRunner"] = {}
 
 
 class Task:
-    """Describes the running attempt to a function with `@odeon.task`."""
+    """Describes the running attempt to a function with `@odeon.task`. Its attribute `system` is the `System`."""
 
     id: str
     """A UUID that is the same in every attempt. Pass it to other services as an idempotency key."""
@@ -48,6 +48,8 @@ class Task:
 
         It belongs to no actor, so its background tasks keep running. If `create` raises, or the attempt that called it
         ends before it returns, the next call tries again.
+
+        `create` has to be defined at the top level of a module or a class.
         """
         # A lambda or a partial is a new object in each attempt, and would open a new pool each time.
         if isinstance(create, functools.partial) or "<locals>" in getattr(create, "__qualname__", ""):

@@ -27,11 +27,14 @@ class Forwarded:
 
 
 class Deferred:
-    """The result of a handler that has called `Context.defer`."""
+    """The result of a handler that has called `Context.reply_later` or `Context.defer`."""
 
 
 class ReplyTo(Generic[T]):
-    """Replies to an ask after its handler has returned. If it is dropped without a reply, the ask fails."""
+    """Replies to an ask after its handler has returned. If it is dropped without a reply, the ask fails.
+
+    It cannot be part of a message. Pass it to a coroutine, or keep it in an attribute with a leading underscore.
+    """
 
     def __init__(self, raw: _native.ReplyTo, declared: _raised.Declared = ()) -> None:
         self._raw, self._declared = raw, declared
@@ -47,7 +50,7 @@ class ReplyTo(Generic[T]):
 
 
 class Context(Access):
-    """An actor's `self.ctx`. It is available from `__init__` on."""
+    """An actor's `self.ctx`. Its attribute `system` is the `System` of the process."""
 
     def __init__(self, system: System, raw: _native.Context) -> None:
         super().__init__(system._system, raw)
@@ -106,7 +109,53 @@ class Context(Access):
         self._raw.cancel(timer)
 
     def spawn(self, coroutine: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
-        """Starts a task that runs beside the handlers and ends with the actor. Its exception is logged."""
+        """Starts an asyncio task that runs beside the handlers and ends with the actor. Its exception is logged.
+
+        An actor that has such an asyncio task is not idle. For work that has to survive a crash, use `run_task`.
+
+        # Fencing of asyncio tasks
+
+        A global name has only one holder, even if its host is cut off. Every asyncio task that a named actor starts
+        therefore pauses when the host's lease expires, and ends with the actor. This includes those of
+        `asyncio.create_task`, `gather` and libraries. Use `odeon.detach` for anything that several actors share. Of an
+        anonymous actor's asyncio tasks, only those from `spawn` end with it.
+
+        - If the actor stops or moves, they are cancelled. They have one second to clean up before the next instance
+          starts. A cleanup that is cut short is logged.
+        - If the actor is killed or crashes, they are cancelled too. They cannot send, and the next instance does not
+          wait for them.
+        - If the actor loses its name after the lease has expired, they are closed. Their `finally` blocks run, but
+          cannot await. A shared pool may then lose a connection, unless the request is detached too.
+
+        Odeon cannot pause a thread or a plain callback, such as those of `asyncio.to_thread` and `loop.call_later`. A
+        running handler of a blocking actor also finishes after a kill, although it can no longer send. If such code
+        writes to another system, pass `ctx.epoch` as a fencing token.
+
+        # State changes in asyncio tasks
+
+        An asyncio task can change `self`. Its changes are saved like those of a handler, even if it later raises an
+        exception. Its tells and deferred replies wait for that save, unless the class has `within`. Such a reply fails
+        with `may_have_run` if the actor ends first. A change that no reply waits for is noticed within 100 ms. No save
+        is made while an `async def` handler runs, unless the handler has `@odeon.reads`.
+
+        A save can happen at every `await`, and asyncio tasks are not restarted after a crash. Make changes that belong
+        together without an `await` in between.
+
+        Odeon does not see threads, plain callbacks and detached asyncio tasks. Their changes are saved when they send a
+        deferred reply, or after the next handler. If that handler fails, the changes are undone with it.
+
+        If a handler fails, the result depends on who has made a change while it ran:
+
+        - A change by the handler, an asyncio task that it has started, a thread or a callback is undone. The deferred
+          replies that were sent during the handler fail.
+        - A change by an earlier asyncio task is kept, if the handler had not changed that field yet.
+        - If the handler had already changed that field, or if it is a blocking handler, the changes cannot be
+          separated. The actor crashes with an error that names the field, and restarts from its last save. To avoid
+          this, send a message to the actor instead of changing `self`.
+
+        While a durable actor has asyncio tasks, each handler also records the objects in the state, so that a rollback
+        keeps the objects to which they refer. Keep such a state small.
+        """
         if asyncio._get_running_loop() is None:
             raise RuntimeError("`spawn` needs the event loop, so a blocking actor has to call it in an `async def`")
         if not asyncio.iscoroutine(coroutine):
@@ -116,7 +165,10 @@ class Context(Access):
         return task
 
     def pipe(self, coroutine: Coroutine[Any, Any, Message[Any]]) -> None:
-        """Runs a coroutine like `spawn`, and sends the message that it returns to this actor."""
+        """Runs a coroutine like `spawn`, and sends the message that it returns to this actor.
+
+        An exception of the coroutine is logged.
+        """
         task, pipe = self.spawn(coroutine), self._raw.pipe()
 
         def finished(_: object) -> None:
@@ -141,20 +193,30 @@ class Context(Access):
             logging.getLogger("odeon").error("%s: a task failed", actor, exc_info=error, extra={"actor": actor})
 
     def forward(self, to: Ref[Any], message: Message[Any]) -> Forwarded:
-        """Sends a message when the handler returns. Its reply becomes the reply to the current message."""
+        """Sends a message when the handler returns. Its reply becomes the reply to the current message.
+
+        Write `return self.ctx.forward(to, message)`.
+        """
         self._raw.forward(to._raw, TYPES[type(message)], message)
         return Forwarded()
 
     def defer(self) -> tuple[ReplyTo[Any], Deferred]:
-        """Lets the actor reply later. Keep the `ReplyTo`, and return the `Deferred` from the handler."""
+        """Does the same as `reply_later`, but without the type of the reply and without declared exceptions."""
         return ReplyTo(self._raw.defer()), Deferred()
 
     def reply_later(self, message: Message[T]) -> tuple[ReplyTo[T], Deferred]:
-        """Does the same as `defer`. The current message gives it the type of the reply, and the exceptions."""
+        """Lets the actor reply to `message` after the handler has returned.
+
+        Keep the `ReplyTo`, and return the `Deferred` from the handler.
+        """
         return ReplyTo(self._raw.defer(), message._options.raises), Deferred()
 
     def watch(self, actor: Ref[Any]) -> None:
-        """Sends `Terminated` to this actor when the other one exits."""
+        """Sends `Terminated` to this actor when the other one exits.
+
+        This actor needs a handler for `Terminated`. Handlers for `BecameUnreachable` and `BecameReachable` are
+        optional.
+        """
         self._raw.watch(actor._raw)
 
     def unwatch(self, actor: Ref[Any]) -> None:

@@ -5,7 +5,7 @@ from datetime import timedelta
 from typing import TypeAlias
 
 Duration: TypeAlias = float | timedelta | str
-"""Seconds, a `timedelta`, or a string such as `"200ms"` or `"10m"`."""
+"""Seconds, a `timedelta`, or a string such as `"200ms"` or `"10m"`. The units are `ms`, `s`, `m`, `h` and `d`."""
 
 _UNITS = {"ms": 0.001, "s": 1, "m": 60, "h": 3600, "d": 86400}
 _LONGEST = 100 * 365 * 86400.0

@@ -2,7 +2,7 @@
 
 
 class Error(Exception):
-    """The base class of Odeon's exceptions."""
+    """The base class of Odeon's exceptions. They have the names of the variants of Rust's `odeon::Error`."""
 
     kind: str = "other"
     """The name of the error in JSON and metrics, for example `no_such_actor`."""
@@ -66,7 +66,11 @@ class Handler(Error):
     """The handler raised an exception."""
 
     remote_traceback: str | None = None
-    """The handler's traceback, if it is available."""
+    """The handler's traceback, which is also the `__cause__` of this exception.
+
+    Only Python callers get it. It is missing for a deferred reply, a stream, an ask with an idempotency key, and an
+    error whose text exceeds 1,000 bytes.
+    """
 
 
 class RemoteTraceback(Exception):

@@ -32,19 +32,37 @@ class _As:
 
 
 u8: TypeAlias = Annotated[int, _As("u8")]
+"""An `int` from 0 to 255."""
 u16: TypeAlias = Annotated[int, _As("u16")]
+"""An `int` from 0 to 65,535."""
 u32: TypeAlias = Annotated[int, _As("u32")]
+"""An unsigned `int` of 32 bits."""
 u64: TypeAlias = Annotated[int, _As("u64")]
+"""An unsigned `int` of 64 bits."""
 u128: TypeAlias = Annotated[int, _As("u128")]
+"""An unsigned `int` of 128 bits."""
 i8: TypeAlias = Annotated[int, _As("i8")]
+"""An `int` from -128 to 127."""
 i16: TypeAlias = Annotated[int, _As("i16")]
+"""An `int` from -32,768 to 32,767."""
 i32: TypeAlias = Annotated[int, _As("i32")]
+"""A signed `int` of 32 bits. A plain `int` has 64."""
 i128: TypeAlias = Annotated[int, _As("i128")]
+"""A signed `int` of 128 bits."""
 f32: TypeAlias = Annotated[float, _As("f32")]
+"""A `float` of 32 bits."""
 Json: TypeAlias = Annotated[Any, _As(JSON)]
-"""Free-form data: anything that `json.dumps` accepts."""
+"""Free-form data. `Any` means the same. A bare `dict` is a `dict[str, Any]`, and a bare `list` is a `list[Any]`.
+
+NaN is refused, and so is every value that `json.dumps` refuses, such as a `datetime`, a set or a `numpy.int64`. In a
+message, tuples become lists and keys become strings. Two keys that become equal are refused. An integer beyond 64 bits
+stays exact, but Rust, `odeon inspect` and `odeon state show` see it as a float.
+"""
 ZonedDateTime: TypeAlias = Annotated[datetime, _As(_library_types.ZONED)]
-"""A `datetime` that keeps its time zone. It may also be naive, or before 1970."""
+"""A `datetime` that keeps its `ZoneInfo` or its offset. It may also be naive, or before 1970.
+
+Its JSON is a string such as `"2026-07-01T09:00:00+02:00[Europe/Berlin]"`.
+"""
 
 
 def codec(hint: Any, where: str) -> _native.Codec:

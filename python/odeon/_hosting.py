@@ -58,6 +58,9 @@ async def local(
 
     A durable actor starts only if you pass a folder as `states`, or `in_memory=True` to lose the states at the end of
     the block. List the classes whose saved reminders should fire before the program has used them.
+
+    If a notebook defines an actor's class again, `system.named` warns. New actors then run the new code, and existing
+    actors keep the old code until the system restarts.
     """
     if in_memory and states is not None:
         raise ValueError("`odeon.local` got both a folder and `in_memory=True`. Pass only one of them")

@@ -20,7 +20,7 @@ def codec_of(hint: Any) -> tuple[_native.Codec, Callable[[Any, bytes], Any]]:
 
 
 def from_json(hint: type[T], json: bytes | str, *, strict: bool | None = None) -> T:
-    """Parses and checks JSON. Raises `Decode` if it does not match.
+    """Parses and checks JSON, with the same format and validation as `odeon ask`. Raises `Decode` if it does not match.
 
     An unknown field is refused if its object also omits one. `strict=True` always refuses it, and `False` never does.
     """
@@ -30,5 +30,5 @@ def from_json(hint: type[T], json: bytes | str, *, strict: bool | None = None) -
 
 
 def to_json(value: object, hint: Any = None) -> bytes:
-    """Serializes a value. A container needs its type, as in `to_json(orders, list[Order])`."""
+    """Serializes a value as `odeon ask` prints it. A container needs its type, as in `to_json(orders, list[Order])`."""
     return codec_of(hint or type(value))[0].write_json(value)

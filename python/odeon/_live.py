@@ -45,15 +45,16 @@ class Receiver(Generic[T]):
 
 
 class Inbox(Receiver[M]):
-    """Receives the messages that are sent to `ref`, in code that is not an actor."""
+    """Receives messages in code that is not an actor: `with system.inbox(Posted) as inbox`."""
 
     def __init__(self, ref: _native.Ref, raw: _native.Receiver) -> None:
         super().__init__(raw)
         self.ref: Ref[Any] = Ref(ref)
+        """The reference to pass to the senders."""
 
 
 class Topic(Generic[M]):
-    """Delivers each published message to all subscribers in the cluster."""
+    """Delivers each published message to all subscribers in the cluster. Its attribute `name` is the topic's name."""
 
     def __init__(self, system: _native.System, cls: type[M], name: str) -> None:
         self._system, self._type, self.name = system, TYPES[cls], name

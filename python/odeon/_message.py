@@ -31,10 +31,55 @@ class MessageOptions:
 
 @dataclass_transform(field_specifiers=(dataclasses.field,))
 class Message(Generic[R_co]):
-    """A dataclass that actors receive. The parameter is the type of its reply.
+    """The base class of messages. Its parameter is the type of the reply.
 
+    ```python
     class Add(odeon.Message[int]):
         amount: int
+    ```
+
+    A subclass is a dataclass without the decorator. A message is serialized when it is sent, even within one process,
+    so the receiver gets a copy. As with `pickle`, the copy is built without `__init__` and `__post_init__`.
+
+    # Message keywords
+
+    Write them in the class statement, as in `class Pay(odeon.Message[None], name="bank.Pay")`.
+
+    - `name` identifies the message in the cluster. The default is `PACKAGE.Class`, where `PACKAGE` is the top package
+      or the name of the file.
+    - `was` gives a former name, or a list with the oldest first. If you rename the file or the class, keep the old name
+      with `name` or `was`, because saved reminders and running programs still use it.
+    - `idempotent=True` declares that handling the message twice is harmless. `retry=True` then also repeats an ask
+      whose outcome is unknown.
+    - `internal=True` makes HTTP, the dashboard and the command line refuse the message.
+    - `raises` declares the exceptions that callers can catch by their class.
+    - `frozen` and `kw_only` work as for a dataclass.
+
+    # Validation
+
+    A message that arrives as JSON, over HTTP or from `odeon ask`, has not been through a constructor. Its receiver
+    therefore runs `__post_init__` and pydantic's validators, and calls the default factories of omitted fields. If one
+    of them raises an exception, the handler does not run, and an HTTP ask gets 422. A `__post_init__` that takes an
+    `InitVar` is not run.
+
+    The JSON arguments of `odeon create` are validated like a message, and a global name keeps the result. Several
+    arguments are a JSON list. Messages from Rust are only checked against their types.
+
+    # Declared exceptions
+
+    With `class Withdraw(odeon.Message[int], raises=(Overdrawn, KeyError))`, an ask raises an object that is both an
+    `Overdrawn` and an `odeon.Handler`. Either `except` clause matches it. Subclasses count as declared.
+
+    - The object has the same text, `args` and public attributes as the original, but its `__init__` does not run.
+    - An attribute that is not plain JSON needs a type hint, in the class body or on the constructor's parameter of the
+      same name. Otherwise a value such as a `UUID` arrives as its text, as it does in `args`.
+    - A declared exception is an expected result. Its traceback is not logged, and it does not crash an actor with
+      `on_error="crash"`. The handler is still undone.
+    - HTTP clients get the class and the attributes as the fields `class` and `data` of the error. Rust callers get them
+      in the last line of the error's text.
+    - An ask that is repeated with its idempotency key gets only the first 400 bytes of that text. Its exception lacks
+      the attributes if they did not fit.
+    - For a deferred reply, use `ctx.reply_later(message)`, and pass the exception to `ReplyTo.fail`.
     """
 
     _options: ClassVar[MessageOptions]

@@ -19,7 +19,9 @@ class Was:
     """Gives the former names of a field, oldest first: `balance: Annotated[int, odeon.Was("cents")]`."""
 
     def __init__(self, *names: str) -> None:
+        """Takes one name for each rename."""
         self.names = names
+        """The former names."""
 
 
 @dataclasses.dataclass(frozen=True)

@@ -15,7 +15,11 @@ R = TypeVar("R")
 
 
 class Ref(Generic[A_co]):
-    """A reference to an actor or a troupe (pool) on any host. It can be part of a message or a state."""
+    """A reference to an actor or a troupe (pool) on any host. It can be part of a message or a state.
+
+    A type checker infers the type of a reply from the message. Whether the actor handles the message is checked at run
+    time.
+    """
 
     __slots__ = ("_raw", "address")
 
@@ -31,11 +35,18 @@ class Ref(Generic[A_co]):
 
     @property
     def blocking(self) -> "BlockingRef":
-        """`tell` and `ask` for threads without an event loop: scripts, WSGI servers and blocking actors."""
+        """`tell` and `ask` without `await`, as in `ref.blocking.ask(message)`.
+
+        Use them on threads without an event loop, for example in scripts, WSGI servers and blocking actors. They also
+        work in greenlets after gevent's `patch_all`. `odeon.block` does the same for any other method.
+        """
         return BlockingRef(self)
 
     async def tell(self, message: Message[Any]) -> None:
-        """Sends a message. If the receiver is behind, it waits up to 5 seconds and then raises `Full`."""
+        """Sends a message. If the receiver is behind, it waits up to 5 seconds and then raises `Full`.
+
+        Without `await`, nothing is sent.
+        """
         if (waiting := self._raw.tell(TYPES[type(message)], message)) is not None:
             await wait(waiting)
 

@@ -29,7 +29,14 @@ class StreamType:
 class Stream(Generic[T_co]):
     """The reply to an `odeon.Message[odeon.Stream[T]]`. Read it with `async for`, or with `for` outside an event loop.
 
-    A stream that ends without an exception is complete. Closing or dropping it cancels the producer.
+    The handler yields the items, or returns a generator or a collection. The limits and the errors are the same as in
+    Rust. A stream that ends without an exception is complete. Closing the stream, dropping it or leaving its `with`
+    block cancels the generator, whose `finally` blocks then run.
+
+    The generator runs in an asyncio task of its actor, so other handlers can run at each `yield`. It can change `self`,
+    but it cannot set reminders, deliver or start durable tasks. Its changes are not undone if it fails. In a durable
+    actor, each item waits until the changes so far are saved, unless the handler has `@odeon.reads` or the class has
+    `within`.
     """
 
     def __init__(self, raw: _native.Consumer, raises: _raised.Declared) -> None:

@@ -74,6 +74,8 @@ class Access:
         """Returns the one actor of this type and key in the cluster. Its first message starts it.
 
         Give the type's name instead of a class to reach an actor that is written in Rust.
+
+        A key is a `str`, an `int` or a `UUID`.
         """
         return Ref(self._system.named(self._name(actor, key), True))
 
@@ -90,7 +92,20 @@ class Access:
         return Ref(self._system.reference(address))
 
     async def create(self, actor: type[A], *args: object, **options: Unpack[CreateOptions]) -> Ref[A]:
-        """Creates an actor, and passes `args` to its `__init__`. An actor that `ctx` creates is a child."""
+        """Creates an actor, and passes `args` to its `__init__`. An actor that `ctx` creates is a child.
+
+        | option | meaning |
+        |---|---|
+        | `global_name` | Gives the actor a name that is unique in the cluster. |
+        | `requires` | Places it on a host with these capabilities. |
+        | `on` | Places it on the host of this name, and pins it there. |
+        | `near` | Prefers the host of another actor. |
+        | `spread` | With `True`, an anonymous actor may run in another process than its creator. |
+        | `wait_for_host` | Waits this long for a host that fits. |
+        | `restart`, `on_stop`, `troupe` | Replace the keywords of the class. |
+
+        An anonymous actor runs in its creator's process by default, unless the creator is a client.
+        """
         check_keywords(dict(options), CreateOptions)
         definition = definition_of(actor)
         settings = {

@@ -21,7 +21,16 @@ class Table(Generic[K, V]):
     """An ordered map that may be far larger than memory: `lines: odeon.Table[int, Line] = odeon.Table()`.
 
     It has to be a top-level field of a durable actor's state. Its changes are committed together with the other fields.
-    Reads return copies, so insert a row again after you have changed it. A handler that forgets this fails.
+    `table[key] = value` does the same as `insert`, and `del table[key]` the same as `remove`. A blocking actor reads
+    with `odeon.block(table.get(key))`.
+
+    Reads return copies, so insert a row again after you have changed it. A handler or hook fails if it changes a copy
+    and then drops it. The error names the table and the key. The handler does not fail if it inserts, returns or sends
+    the copy, keeps it in an attribute, or passes it to an asyncio task. It also does not fail if it replaces or removes
+    the row. The rows that an asyncio task reads are not checked.
+
+    A new table gets its types from its field once the constructor or handler has returned. To fill it before that,
+    write `odeon.Table[int, Line]()`.
     """
 
     def __init__(self) -> None:
@@ -29,7 +38,11 @@ class Table(Generic[K, V]):
         self._types: _Types | None = None
 
     def insert(self, key: K, value: V) -> None:
-        """Adds or replaces a row. Raises `odeon.TooBig` and changes nothing if the row is too large."""
+        """Adds or replaces a row. Raises `odeon.TooBig` and changes nothing if the row is too large.
+
+        A row keeps less than the other fields of a state, because it has no notes. A value that would be read back as
+        another one is refused, such as a tuple for the hint `list`. Use `odeon.ZonedDateTime` for a local time.
+        """
         self._typed().insert(self._raw, key, value)
         self._note_replaced(key, value)
 
@@ -70,10 +83,12 @@ class Table(Generic[K, V]):
     async def items(
         self, start: K | None = None, end: K | None = None, *, reverse: bool = False
     ) -> AsyncIterator[tuple[K, V]]:
-        """Yields the same rows. It reads a few pages at a time, so the range can have any size.
+        """Yields the same rows as `range`. It reads a few pages at a time, so the range can have any size.
 
-        The table may change meanwhile. Each row is yielded as it is at that moment, removed rows are skipped, and added
-        ones are left out.
+        The table may change meanwhile. Each row is yielded as it is at that moment, and removed rows are skipped. Rows
+        that are added after the loop began are left out, so the loop always ends. In an asyncio task that reads for a
+        long time while handlers change the table, it may also yield some added rows. In contrast, `get` and `range`
+        return rows as they are when the call returns.
         """
         walk = self._typed().range(self._raw, (start, end), reverse, None).walk()
         while True:

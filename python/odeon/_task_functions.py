@@ -35,8 +35,20 @@ def task(
 ) -> Any:
     """Marks a static method of a durable actor as a task, which `ctx.run_task` starts.
 
-    It takes a message and optionally an `odeon.Task`, and returns a message for the actor, or `None`. A plain `def`
-    runs on its own thread.
+    The method takes a message and optionally an `odeon.Task`. It returns a message for the actor, or `None`. If its
+    return hint names only messages, any other result causes `TaskFailed`, as after a forgotten `return`. Every
+    exception except `odeon.Permanent` is retried. `@staticmethod` is only needed for type checkers.
+
+    A plain `def` runs on its own thread. A timeout or a cancellation cannot stop that thread, so it counts towards
+    `concurrency` until it returns, and its result is ignored. Attempts that wait for that thread can time out. Give
+    blocking calls their own timeouts.
+
+    An `async def` that is cancelled or times out has 30 s for its `finally` blocks, in which it cannot send messages.
+    Its next attempt does not wait for them. A process that stops waits 5 s. Odeon logs a warning with the function's
+    name when it cuts a cleanup short.
+
+    The asyncio tasks that an attempt starts are cancelled when the attempt ends. Open a client or a pool with
+    `Task.shared`.
     """
     for name, count in {"attempts": attempts, "concurrency": concurrency}.items():
         if count is not None and not (isinstance(count, int) and 1 <= count <= _COUNT_MAX):

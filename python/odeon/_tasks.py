@@ -127,7 +127,7 @@ def cancel_and_wait(scope: _native.Scope, then: Callable[[], None]) -> None:
 
 
 def detach(coroutine: Coroutine[Any, Any, T]) -> asyncio.Task[T]:
-    """Starts a task that belongs to no actor, and so is not fenced. The tasks that it creates are detached too.
+    """Starts an asyncio task that belongs to no actor, and so is not fenced. Those that it creates are detached too.
 
     Use it for something that the whole process shares: `pool = await odeon.detach(open_pool())`.
     """

@@ -53,6 +53,11 @@ def run(
 
     A standalone program keeps the states of durable actors in `.odeon/PROGRAM` in the working directory, unless
     `ODEON_DATA` names another folder.
+
+    Ctrl-C or SIGTERM stops a standalone program gracefully. A second Ctrl-C exits at once with code 130.
+
+    Under an agent, `print` and `logging` go to the agent's log. `odeon logs --actor NAME` shows that actor's
+    tracebacks, and the records that you log with `extra={"actor": NAME}`.
     """
     if asyncio._get_running_loop() is not None:
         raise RuntimeError("`odeon.run` starts its own event loop. In async code, use `async with odeon.local()`")

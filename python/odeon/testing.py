@@ -30,13 +30,14 @@ class TestSystem(System):
 
     The clock applies to timers, reminders, saves, `ctx.now()` and the actors' `asyncio.sleep`. Timeouts use real time.
 
-    Every call of a handler with `@odeon.reads` is checked, whatever the size of its state. `strict` has no effect.
+    Every call of a handler with `@odeon.reads` is checked, whatever the size of its state.
     """
 
     __test__ = False  # pytest would collect a class with this name.
     _checks_every_read = True
 
     def __init__(self, *actors: type[Actor], capabilities: Capabilities | None = None, strict: bool = False) -> None:
+        """Registers `actors` at once, and other classes at their first use. `strict` has no effect."""
         self._hosting, self._exit = Hosting(), contextlib.ExitStack()
         self._test = _native.TestSystem(self._hosting.bell, self._hosting.token, list((capabilities or {}).items()))
         super().__init__(self._test.system())
@@ -63,7 +64,12 @@ class TestSystem(System):
         await self.advance(0)
 
     async def advance(self, duration: Duration) -> None:
-        """Moves the clock forward. Each timer and reminder on the way is handled at its own time."""
+        """Moves the clock forward. Each timer and reminder on the way is handled at its own time.
+
+        It also ends the `asyncio.sleep` calls of actors and of their asyncio tasks. It wakes each of them up to 1,000
+        times, and warns beyond that. While a handler sleeps, `ctx.now()` does not move, so advance past the end of its
+        sleep in one call.
+        """
         await self._sleeps.advance(seconds(duration))
 
     async def crash(self, actor: Ref[Any]) -> None:
@@ -97,7 +103,7 @@ class TestSystem(System):
 
 
 class Probe(Generic[M]):
-    """Records the messages that are sent to `ref`."""
+    """Records the messages that are sent to its attribute `ref`. `TestSystem.probe` creates it."""
 
     def __init__(self, system: TestSystem, ref: Ref[Any], messages: deque[M], replies: deque[object]) -> None:
         self._system, self.ref, self._messages, self._replies = system, ref, messages, replies

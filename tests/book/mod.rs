@@ -310,7 +310,7 @@ fn disaster_recovery() {
 
 #[test]
 fn capabilities() {
-    let (home, mut page) = (home(), Page::open("docs/capabilities.md"));
+    let (home, mut page) = (home(), Page::open("docs/placement.md"));
     let mut machine = Machine::on_its_own("127.0.3.1", home.path(), "one");
     machine.runs_agent(&format!("odeon agent --bootstrap --worker {}", executable("probe").display()));
     machine.types(&page.take("odeon capability set gpu=2 zone=eu-1"));

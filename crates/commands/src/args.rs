@@ -475,7 +475,8 @@ pub(crate) enum CapabilityCommand {
     },
     /// Remove capabilities until the agent restarts.
     ///
-    /// Actors whose requirement this host no longer meets are stopped.
+    /// Actors whose requirement this host no longer meets are stopped. The capability stays removed, whatever its source, until it is
+    /// set again.
     Unset {
         /// The keys to remove.
         #[arg(required = true, value_name = "K")]

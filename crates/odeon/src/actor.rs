@@ -19,6 +19,64 @@ use std::{fmt::Display, future::Future, future::ready, marker::PhantomData};
 ///
 /// You normally do not implement this trait by hand. Putting `#[actor("type.name")]` on an `impl` block generates this implementation
 /// and one [`Handler`] implementation for each message.
+///
+/// # Creation
+///
+/// A first message that is refused, or whose handler is undone, creates no durable actor. Its `start` and `started` run, and Odeon then deletes
+/// the actor again. The same holds if the handler panics, or if the process dies before the commit.
+///
+/// The actor stays if `started` has made a delivery, started a task or saved. It also stays if a handler of a type with `within` fails, because
+/// that handler is not undone.
+///
+/// The idempotency key of such a first message is still stored, in a record that no list shows. When the key ends, `start` and `started` run once
+/// more, and the record is deleted.
+///
+/// # Idle actors
+///
+/// A durable actor with `idle` is deactivated when it has had no message for that long. The manual's page "Life cycle of an actor" lists what
+/// prevents this. An actor that is not running is in one of three tiers. A *grant* is the right of one host to run a global name.
+///
+/// | tier | what is in memory | cost of the next message |
+/// |---|---|---|
+/// | deactivated | its address on one host, and a record in the name directory on every host | one read of the store, and no write |
+/// | dormant | the record | a new grant, and two writes to the store |
+/// | archived | nothing | the same as for a dormant actor |
+///
+/// `odeon names` shows all three tiers as `dormant`, with the last host that ran the actor. `odeon actors` and the actor counts of hosts include
+/// only running actors.
+///
+/// ## Deactivation
+///
+/// The next message reactivates a deactivated actor on the same host. Odeon calls `start`, loads the state and calls `started`. The new instance
+/// has a higher [`Context::epoch`], but `odeon names` keeps showing the epoch of the grant's first instance.
+///
+/// A grant covers 64 instances, and the last of them becomes dormant when it is idle. An idle actor also skips the first tier if it has a parent
+/// or a process of its own.
+///
+/// If a reactivation fails, for example because the store has a different state, the name gets a new grant and the actor starts again. `start`
+/// and `started` can therefore run twice before a sender receives their error.
+///
+/// A drain, a rollout, a restart of the worker and `odeon stop` make a deactivated actor dormant without starting it. Rebalancing starts the
+/// deactivated actors that it moves, and so does the loss of their host. They are then deactivated again. A deactivated actor does not count as
+/// running, so `odeon state forget` needs no `odeon stop` first.
+///
+/// ## Archiving
+///
+/// Messages, `find`, `odeon move` and `odeon state forget` treat an archived actor like any dormant actor. With `--dormant-max 0`, each actor is
+/// archived as soon as it is deactivated. If the name directory has more dormant records than the leader's `--dormant-max`, the leader archives
+/// the surplus.
+///
+/// Once a cluster has archived an actor, looking up an unknown name of the form `type/key` also reads the store. That lookup fails while the
+/// store is unavailable.
+///
+/// `odeon names` lists up to 100,000 archived actors, with an empty host and with `"archived": true` in JSON. It leaves them out while the store
+/// is unavailable. `odeon state list` lists all states. `odeon status` and `odeon backup` count archived actors among the states, but not among
+/// the names. An imported state gets a dormant record again.
+///
+/// # Expiry
+///
+/// An actor with `expire` never expires early, but it can expire 1 % late. Reads therefore cause at most one save in each hundredth of `expire`.
+/// An actor may expire right after its last one-time reminder has fired. `odeon inspect` shows the time of expiry, and does not count as a use.
 #[diagnostic::on_unimplemented(
     message = "`{Self}` is not an actor",
     note = "write `#[actor(\"crate.type\")]` above the `impl` block with its handlers"

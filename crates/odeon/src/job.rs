@@ -23,6 +23,15 @@ impl Worker {
     /// Under an agent, the outcome is logged and the worker keeps running, because other hosts may need its actors and the agent would
     /// restart it. The job runs once in each worker, so it must be safe to run several times and concurrently.
     ///
+    /// If the job panics, the program exits with 1, and an agent restarts it. Under an agent, the log has `the job has finished` or
+    /// `the job has failed`, and a worker that a signal stops exits with 0. Wrap your own errors with [`Error::other`](crate::Error::other).
+    ///
+    /// # Jobs on several hosts
+    ///
+    /// Let a durable actor keep the progress, and let the job wait for that actor with a retried ask. If the actor's host is lost, the ask of
+    /// another host starts the actor again. For long work, the handler should [reply later](crate::Context::reply_later) and continue in further
+    /// messages, so that the progress is saved on the way.
+    ///
     /// # Examples
     ///
     /// ```no_run

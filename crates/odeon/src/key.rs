@@ -12,6 +12,9 @@ use std::{cell::Cell, sync::Arc};
 /// the one which `to_string` returns, so `017` and `+17` are rejected. A durable actor that already has a state under another spelling of an
 /// integer or a time still starts.
 ///
+/// UUIDs, dates and times also have only one spelling, and a time is written as in `2024-02-29T13:05:09Z`. Another spelling fails with
+/// `Error::StartFailed`, whose text gives the right one.
+///
 /// # Examples
 ///
 /// ```

@@ -135,44 +135,28 @@ mod book {
     struct Messaging;
     #[doc = include_str!("../../../docs/tutorial.md")]
     struct Tutorial;
-    #[doc = include_str!("../../../docs/capabilities.md")]
-    struct Capabilities;
-    #[doc = include_str!("../../../docs/children.md")]
-    struct Children;
-    #[doc = include_str!("../../../docs/troupes.md")]
-    struct Troupes;
+    #[doc = include_str!("../../../docs/designing.md")]
+    struct Designing;
+    #[doc = include_str!("../../../docs/placement.md")]
+    struct Placement;
     #[doc = include_str!("../../../docs/state.md")]
     struct State;
-    #[doc = include_str!("../../../docs/tables.md")]
-    struct Tables;
-    #[doc = include_str!("../../../docs/versions.md")]
-    struct Versions;
+    #[doc = include_str!("../../../docs/schemas.md")]
+    struct Schemas;
     #[doc = include_str!("../../../docs/deploying.md")]
     struct Deploying;
-    #[doc = include_str!("../../../docs/reminders.md")]
-    struct Reminders;
     #[doc = include_str!("../../../docs/deliveries.md")]
     struct Deliveries;
     #[doc = include_str!("../../../docs/tasks.md")]
     struct Tasks;
     #[cfg(feature = "cron")]
-    #[doc = include_str!("../../../docs/schedules.md")]
-    struct Schedules;
-    #[doc = include_str!("../../../docs/idempotency.md")]
-    struct Idempotency;
+    #[doc = include_str!("../../../docs/reminders.md")]
+    struct Reminders;
     #[doc = include_str!("../../../docs/life-cycle.md")]
     struct LifeCycle;
-    #[doc = include_str!("../../../docs/watching.md")]
-    struct Watching;
-    #[doc = include_str!("../../../docs/topics.md")]
-    struct Topics;
-    #[doc = include_str!("../../../docs/streams.md")]
-    struct Streams;
     #[cfg(feature = "remote")]
     #[doc = include_str!("../../../docs/remote.md")]
     struct Remote;
-    #[doc = include_str!("../../../docs/jobs.md")]
-    struct Jobs;
     #[doc = include_str!("../../../docs/testing-your-actors.md")]
     struct TestingYourActors;
     #[doc = include_str!("../../macros/src/message.md")]

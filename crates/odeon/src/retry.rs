@@ -34,6 +34,9 @@ const DELAY_MAX: Duration = Duration::from_millis(500);
 /// An ask that is repeated after temporary errors until its timeout. Await it for the reply.
 ///
 /// [`Ask::retry`] and [`Ask::idempotency_key`] return it.
+///
+/// [`Error::is_temporary`] decides which errors are retried. A handler's error, an unknown actor and an unreadable message are permanent. If any
+/// attempt may have run, the final error has `may_have_run`.
 #[must_use = "the message is not sent unless you `.await` this"]
 pub struct Retry<M: Message> {
     to: RawRef,
@@ -54,7 +57,19 @@ impl<M: Message> Retry<M> {
         self
     }
 
-    /// See [`Ask::idempotency_key`].
+    /// Makes the ask take effect at most once for this key. See [`Ask::idempotency_key`].
+    ///
+    /// A key has 1 to 255 bytes, and belongs to one actor. Deleting the actor deletes its keys. For a JSON message, the key `"abc"` in quotes is the
+    /// same as `abc`.
+    ///
+    /// - The handler commits before it replies, even if its actor has `within`.
+    /// - A panic saves nothing, and neither does a state that cannot be saved. A repeat then runs the handler.
+    /// - Messages are compared by their values, so the order of a map or a set and the layout of JSON do not matter. A repeat may switch between
+    ///   JSON, Rust and Python.
+    /// - A reply of more than 64 KiB is not saved. A repeat then gets an error which explains that the message was handled. So does the repeat of an
+    ///   ask whose deferred reply was lost in a crash.
+    /// - If the keys and replies of the last minute take 256 KiB, asks with new keys fail with `Error::Full`. That is about 3,500 UUIDs with small
+    ///   replies.
     pub fn idempotency_key(mut self, key: impl Display) -> Self {
         self.key = Some(key.to_string().into());
         self

@@ -115,18 +115,25 @@ pub(crate) struct DeliveriesArgs {
 #[derive(Debug, Subcommand)]
 pub(crate) enum DeliveryCommand {
     /// Attempt a delivery now, without waiting for its backoff. One that was rejected is sent again, under a new id.
+    ///
+    /// Deliveries finish in order, so only the oldest unfinished one from a sender to a receiver can be retried or returned. The sender has
+    /// to be able to run. A rejected delivery is sent behind the sender's other deliveries.
     Retry(SelectedDeliveries),
     /// Remove a delivery that was rejected. Its message is lost.
     Discard(SelectedDeliveries),
     /// Give a delivery to its sender's `returned` hook.
     ///
     /// If an attempt may have arrived, the receiver first has to confirm that the delivery has not taken effect.
+    /// After a restart of the sender, an attempt is assumed to have arrived. The command exits with 6 if the receiver cannot be reached or
+    /// started. If the receiver is busy for 10 s, it exits with 5, and the request stays pending.
+    ///
+    /// Without a `returned` hook, the delivery becomes a rejected one, which you can discard.
     Return {
         /// The sender's global name.
         sender: String,
         /// The delivery's id.
         id: DeliveryId,
-        /// Do not ask the receiver. The delivery may then both take effect and be returned.
+        /// Do not ask the receiver. The delivery may then both take effect and be returned, so the message has `may_have_run`.
         #[arg(long)]
         force: bool,
     },

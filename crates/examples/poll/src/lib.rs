@@ -49,5 +49,5 @@ async fn serve(system: System) -> odeon::Result {
 
 /// The manual's page on web servers. It is compiled here because it needs axum.
 #[cfg(doctest)]
-#[doc = include_str!("../../../../docs/web-server.md")]
+#[doc = include_str!("../../../../docs/web.md")]
 struct WebServer;

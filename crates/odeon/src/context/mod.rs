@@ -227,9 +227,9 @@ impl<A: Actor> Context<A> {
         self.cell.head().with_extra(|extra| extra.timers.cancel(timer.0));
     }
 
-    /// Spawns a task that runs concurrently with this actor on the system's I/O threads.
+    /// Spawns a future that runs concurrently with this actor on the system's I/O threads.
     ///
-    /// The task is aborted when the actor exits. Messages that the task sends with `tell` have this actor as their sender.
+    /// The future is aborted when the actor exits. Messages that it sends with `tell` have this actor as their sender.
     pub fn spawn<F>(&mut self, future: F)
     where
         F: Future<Output = ()> + Send + 'static,
@@ -265,7 +265,7 @@ impl<A: Actor> Context<A> {
     /// `message` can be the current message or a different one. Return the `Forwarded` value from the handler.
     ///
     /// This method never waits for mailbox capacity, because the sender of an ask is already waiting for the reply. A forwarded tell is
-    /// returned with [`Error::Full`](crate::Error::Full) if tens of thousands of messages are already queued. To apply backpressure instead, use
+    /// returned with [`Error::Full`](crate::Error::Full) if 65,536 messages are already queued. To apply backpressure instead, use
     /// `to.tell(message).await`.
     ///
     /// A durable actor sends the message after the commit of this handler, unless its type has `within`.
@@ -282,6 +282,8 @@ impl<A: Actor> Context<A> {
     ///
     /// Returns a `ReplyTo`, which can send the reply later from anywhere, and a [`Reply`], which the handler must return. The compiler
     /// therefore checks that `R` is the message's reply type.
+    ///
+    /// To reply at once in another branch of the handler, return [`Reply::now`]. The caller's timeout still applies.
     pub fn reply_later<R>(&mut self) -> (ReplyTo<R>, Reply<R>)
     where
         R: serde::Serialize + Send + 'static,

@@ -26,6 +26,12 @@ impl System {
     /// Senders wait while the inbox is full. Dropping the inbox returns the queued messages to their senders, except for up to 64 that it
     /// had already accepted, and notifies its [watchers](Context::watch).
     ///
+    /// An inbox holds 64 messages, and its mailbox 1,024 more. An actor that serves many inboxes should use `try_tell` or a topic, so that one
+    /// slow reader does not stall it. An inbox receives one message type, which has no reply. Use an enum for several kinds of message.
+    ///
+    /// Messages that arrive after the drop are returned too. If this process crashes, the messages in the mailbox are reported as lost within a
+    /// second, and waiting senders continue.
+    ///
     /// # Errors
     ///
     /// Returns `Error::ActorStopped` if the system is stopping.
@@ -37,6 +43,8 @@ impl System {
 }
 
 /// The messages that were sent to the recipient of [`System::inbox`], in order for each sender.
+///
+/// It also implements `Stream`. After a client has lost the connection to its agent, it gets new addresses and has to create a new inbox.
 pub struct Inbox<M> {
     receiver: mpsc::Receiver<M>,
     actor: RawRef,

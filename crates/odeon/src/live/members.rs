@@ -59,6 +59,12 @@ impl<A: Actor> Members<A> {
     ///
     /// When a member is added or lost, only the keys of that member move. Set `idle` to `max` for a troupe of constant size.
     ///
+    /// The choice uses consistent hashing, and the messages from one sender to the member stay in order. The list of members is cached for a
+    /// second, so two members can briefly get the same key.
+    ///
+    /// Messages to a member do not make the troupe grow. They are returned to their sender if the member fails or is replaced in a deployment.
+    /// Call this method again after a second, and retry.
+    ///
     /// # Errors
     ///
     /// Returns `Error::Unsupported` if the reference is not a troupe. Also fails if the troupe cannot be started or reached.

@@ -33,6 +33,8 @@ use std::{
 ///
 /// References are cheap to clone and can be included in messages. Two references are equal if they address the same actor. In addition
 /// to the methods listed here, a reference has one generated method for each handler of `A`.
+///
+/// For example, `visits.count(Count).await` is an ask, and `visits.add(Add { by: 2 }).tell().await` is a tell.
 pub struct ActorRef<A: Actor> {
     calls: A::Calls,
 }
@@ -75,6 +77,9 @@ impl<A: Actor> ActorRef<A> {
 
     /// Sends a message if it can be accepted immediately.
     ///
+    /// It can also fail with `Error::Full` for a moment after a named actor has started in, or moved to, the sender's process. The sender's
+    /// earlier messages took another route, and the new message must not overtake them.
+    ///
     /// # Errors
     ///
     /// Returns a `TellError` that contains the message, for example with `Error::Full` if there is no capacity or `Error::NoSuchActor`
@@ -90,6 +95,26 @@ impl<A: Actor> ActorRef<A> {
     ///
     /// The default timeout is 5 seconds, and `Ask::timeout` changes it. Inside the handler of another ask, the timeout is also limited
     /// to the time that remains for that ask.
+    ///
+    /// A timeout does not cancel the message, and neither does dropping the future. The handler can still run afterwards.
+    ///
+    /// # Overload
+    ///
+    /// An overloaded actor or troupe member refuses the asks that could no longer finish in time. They fail with `Error::Deadline`, and
+    /// `may_have_run` is false. The actor begins to refuse only after an ask has expired in its mailbox, so the first failures have an unknown
+    /// outcome. Tells have no deadline, and are slowed down by backpressure instead.
+    ///
+    /// The actor allows an eighth of the timeout, and at most 500 ms, for the time in transit. Between distant hosts, use a timeout of at least
+    /// eight times their round-trip time.
+    ///
+    /// # Cycles
+    ///
+    /// An ask carries the list of the actors that wait for it. If it reaches one of them, or if an actor asks itself, it fails at once with
+    /// `Error::Cycle`. Its message is not handled.
+    ///
+    /// Actors can also ask each other at the same time, each while it handles an unrelated message. Odeon detects this within about a second,
+    /// also across hosts. The ask that would time out first fails with `Error::Cycle`, and the others continue. A cycle through a troupe, a full
+    /// mailbox or more than 32 actors is not detected, and ends with `Error::Deadline`.
     pub fn ask<M: Message>(&self, message: M) -> Ask<A, M>
     where
         A: Handler<M>,
@@ -188,6 +213,9 @@ impl<A: Actor> Schema for ActorRef<A> {
 /// A reference to any actor that handles messages of type `M`.
 ///
 /// Use it when the sender should not depend on the receiver's type. Create one with `ActorRef::recipient`.
+///
+/// For example, a publisher can keep a `Vec<Recipient<Update>>` of subscribers that have different types. You can clone a recipient, compare it
+/// and send it in messages.
 pub struct Recipient<M: Message> {
     raw: RawRef,
     message: PhantomData<fn(M)>,

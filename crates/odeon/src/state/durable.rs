@@ -50,9 +50,7 @@ pub trait Keepable: Schema {}
 #[diagnostic::do_not_recommend]
 impl<T: Schema> Keepable for T {}
 
-/// Describes which part of an actor is persisted and when it is saved. See [`Actor::durable`](crate::Actor::durable).
-///
-/// The `#[actor]` attribute generates this value, for example from `#[actor("type.name", durable, state = tally, idle = "10m")]`.
+#[doc = include_str!("durable.md")]
 pub struct Durable<A> {
     pub(crate) erased: ErasedDurable,
     actor: PhantomData<fn(A) -> A>,

@@ -96,12 +96,17 @@ impl<A: Actor> Creation<A> {
     /// Restricts placement to hosts whose capabilities meet `requirement`, for example `gpu >= 1 && zone == "eu-1"`.
     ///
     /// The requirements of the actor type also apply.
+    ///
+    /// An actor stops if its host no longer meets the requirement. See [`System::set_capability`](crate::System::set_capability).
     pub fn requires(mut self, requirement: impl Into<String>) -> Self {
         self.requires = Some(requirement.into());
         self
     }
 
     /// Restricts placement to the host with the given name.
+    ///
+    /// This pins the actor. It never moves, and a named actor does not restart on another host if that host is lost. To allow a failover, use
+    /// [`Self::requires`] instead.
     pub fn on(mut self, host: impl Into<String>) -> Self {
         self.on = Some(host.into());
         self
@@ -114,6 +119,8 @@ impl<A: Actor> Creation<A> {
     }
 
     /// Restarts the actor after a panic or an error in a hook, at most `max` times in a period of length `within`.
+    ///
+    /// The actor keeps its address, mailbox and global name. Restarts use exponential backoff, from 10 ms up to about a second.
     pub fn restart(mut self, max: u32, within: Duration) -> Self {
         let within_ms = u32::try_from(within.as_millis()).unwrap_or(u32::MAX);
         self.restart = Some(Restart::UpTo { max, within_ms });
@@ -127,6 +134,26 @@ impl<A: Actor> Creation<A> {
     }
 
     /// Creates a troupe (pool) with at most `max` members, of which `idle` are kept when there is no work.
+    ///
+    /// This overrides the sizes of the type. Creating a named troupe again changes its sizes. The sections below apply to every troupe.
+    ///
+    /// # Growth and load balancing
+    ///
+    /// Under an agent, the messages that create a named troupe wait up to a second for their members. A later burst queues at the existing
+    /// members, and new members receive only the messages after it.
+    ///
+    /// New members prefer the troupe's own host, until that host is much busier than another. If `idle` equals `max`, the members are spread over
+    /// the hosts from the start. A message goes to a member on the sender's host, unless that member has more than twice as much work as another.
+    ///
+    /// # Failures
+    ///
+    /// A member that fails is replaced when a message needs it. In a cluster, it is also replaced after 5 s if fewer than `idle` members are
+    /// left. That delay doubles up to 5 minutes while members keep failing. If all members are on hosts that are down, the troupe adds one
+    /// elsewhere, unless it has reached `max`.
+    ///
+    /// One host holds the troupe's address. If that host is lost, a named troupe is recreated elsewhere with the sizes that it was created with.
+    /// An anonymous troupe stops with that host, or with the actor that created it. If it was created outside of an actor, it runs until you stop
+    /// it.
     pub fn troupe(mut self, max: u32, idle: u32) -> Self {
         self.troupe = Some(Troupe { max: max.max(1), idle });
         self
@@ -138,6 +165,9 @@ impl<A: Actor> Creation<A> {
     /// host.
     ///
     /// A standalone system does not wait, because no other host can join it.
+    ///
+    /// The creation proceeds even if its caller has gone meanwhile. An agent holds up to 4,096 waiting creations, and treats further ones as if
+    /// they did not have this option.
     pub fn wait_for_host(mut self, span: Duration) -> Self {
         self.wait = span;
         self

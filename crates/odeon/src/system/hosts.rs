@@ -49,11 +49,15 @@ pub enum HostChange {
     /// The host is available. This is reported for each initial host and whenever a host joins, reconnects or changes.
     ///
     /// If `boot` is higher than before, the host's agent has restarted and the actors that ran there are gone.
+    ///
+    /// A host that is suspected of having failed still counts as available.
     Here(Host),
     /// The host has been unresponsive for long enough to be considered down.
     ///
     /// Its actors may still be running, because the cause may be a network partition. `Here` follows if the host reconnects, and `Gone`
     /// follows if it is declared dead.
+    ///
+    /// Its global names move to other hosts. A stopped agent also counts as unreachable until it restarts or is declared dead.
     Unreachable(Host),
     /// The host has left, was removed, or was declared dead after 30 seconds without contact. Contains its last known state.
     Gone(Host),
@@ -102,6 +106,23 @@ impl System {
     /// [`ExitCause::Unfit`](crate::ExitCause::Unfit), and creations that were waiting for a matching host proceed.
     ///
     /// Under [`System::local`], the change affects later creations only, and existing actors keep running.
+    ///
+    /// A host can have up to 128 capabilities, with keys of up to 64 bytes and strings of up to 256 bytes. A capability that was set at run time
+    /// survives a reload of the configuration, unless the file has changed the same key.
+    ///
+    /// # Effects of a change
+    ///
+    /// These apply to every change of a capability, whatever its source:
+    ///
+    /// - The change is announced immediately. A host that misses the announcement learns of it in the following rounds, which run about once a
+    ///   second.
+    /// - An actor whose requirement is no longer met handles its queued messages first, and is killed if it has not stopped after 10 s. It stops
+    ///   even if the host meets the requirement again a moment later, and its restart policy does not apply. The agent logs which actors it
+    ///   stopped.
+    /// - A named actor restarts on a suitable host under a new epoch. If there is none, the leader places it as soon as there is one. A message
+    ///   or a creation triggers an immediate attempt, whose error lists what each host lacks.
+    /// - Members of a troupe stop in the same way, and the troupe starts new ones on suitable hosts when it needs them. The troupe itself stays.
+    /// - Actors without a requirement are never affected.
     ///
     /// # Errors
     ///

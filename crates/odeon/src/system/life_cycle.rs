@@ -43,6 +43,24 @@ impl System {
     /// A running actor first handles the messages in its mailbox and finishes its deliveries. See
     /// [`Context::delete`](crate::Context::delete).
     ///
+    /// The deliveries that the actor has made and those that it has received usually finish in a few milliseconds. They take two minutes if a
+    /// crash has interrupted a delivery to this actor. Meanwhile, asks fail with `Error::ActorStopped`, tells are returned with `Error::Full`,
+    /// and new deliveries wait at their senders.
+    ///
+    /// `odeon delete NAME --force` discards the deliveries instead. A receiver that has handled a discarded delivery keeps its receipt, so that
+    /// receiver can then only be deleted with `--force` too.
+    ///
+    /// # Cancelled deletions
+    ///
+    /// A delivery that is returned to the actor cancels its deletion. An actor without a `returned` hook stays for as long as it has a rejected
+    /// delivery. An actor without a `TaskFailed` handler stays for as long as it has a failed task.
+    ///
+    /// Actors that wait for each other's deliveries cannot all be deleted, for example two that each deliver to the other and then delete
+    /// themselves. After about two seconds, at least one of them cancels its deletion and handles the delivery.
+    ///
+    /// The problem `cancelled_deletion` is reported until the actor calls `ctx.delete()` again, for example in its `returned` hook. It also ends
+    /// when a program or an operator deletes the actor, or with `odeon delete --dismiss NAME`.
+    ///
     /// # Errors
     ///
     /// Returns `Error::Deadline` if the deliveries have not finished after ten seconds. The deletion then continues by itself. Returns

@@ -41,6 +41,36 @@ use std::{borrow::Borrow, fmt, marker::PhantomData, ops::RangeBounds, sync::Once
 /// A table has to be a top-level field of a durable actor's state. Its changes need no I/O, and are committed together with the other
 /// fields. Reads are `async` and return copies. Only the table's actor can read it, so it cannot be cloned or sent.
 ///
+/// A table can also be the whole state. Tables work with the built-in store, with Postgres, in a standalone program and in the test kit. An actor
+/// that is not saved keeps all its rows in memory.
+///
+/// To change a row, insert the changed copy. The compiler warns about an assignment to a copy that is never used.
+///
+/// # Storage
+///
+/// Rows are stored in pages of about 8 KiB, of which each worker caches 32 MiB. The store keeps up to two versions of each page, and its files have
+/// their own overhead, so allow for about four times the size of the rows.
+///
+/// A removed row stays on disk until its page has been rewritten twice. After `clear`, `purge` or the deletion of the actor, all pages are deleted
+/// in the background, usually within seconds.
+///
+/// Changed rows stay in the worker's memory until they are in their pages, and take about five times their size there. If 40 actors each insert
+/// 3 MB at once, their worker therefore grows to about 700 MiB.
+///
+/// # Backpressure and failures
+///
+/// - Messages wait while 256 KiB of the actor's changes are not in their pages.
+/// - If pages cannot be written, for example to a full disk, the worker retries and `odeon doctor` shows the cause. At 256 KiB, the messages that can
+///   change the actor fail with `Error::Full`, and deliveries wait. If the state cannot be saved either, all messages wait, unless the type has
+///   `within`.
+/// - While the store is unavailable, a read that is not cached fails with a temporary error. The read waits instead in the handler of a delivery,
+///   of a reminder, or of an ask with an idempotency key.
+/// - If a page is lost, reads of its keys fail with `Error::Decode`, which names the range. They never return fewer rows instead.
+///
+/// # Schema evolution
+///
+/// The plan of a deploy checks the stored rows. It refuses a conversion that drops a table with rows, unless `purge` names that table.
+///
 /// # Examples
 ///
 /// ```
@@ -134,7 +164,7 @@ impl<K: TableKey + Schema, V: Schema + 'static> Table<K, V> {
 
     /// Selects the rows in a range of keys. Await the result to get them all, or call [`Rows::next`].
     ///
-    /// The rows borrow the table, so it cannot change while they are read:
+    /// The rows borrow the table, so it cannot change while they are read. Read the keys into a list first, and then change their rows.
     ///
     /// ```compile_fail,E0502
     /// async fn thin_out(table: &mut odeon::Table<u64, u64>) -> odeon::Result {

@@ -42,6 +42,61 @@ pub trait TaskHandler<M: Message>: Actor {
 }
 
 /// Describes the running attempt to a `#[task]` function. See [`Context::run_task`](crate::Context::run_task).
+///
+/// The manual's page "Tasks" explains the common cases. The rules below cover the rarer ones, and also apply to Python tasks.
+///
+/// # Running
+///
+/// A task function returns a message that the actor handles, `()`, or a `Result` of one of these.
+///
+/// Attempts beyond the function's `concurrency` are queued, and their timeouts have not begun. Actors take turns, and a wait of 15 s for a turn is
+/// logged. An attempt pauses when its host's lease expires, like a handler.
+///
+/// An actor with a task does not expire, and its deletion waits for the task. A failed task that no handler takes cancels the deletion.
+///
+/// If the running build lacks the function or cannot read the input, the task waits for another build, and uses no attempts. A deployment of such a
+/// build needs `--allow-data-loss`.
+///
+/// # Limits
+///
+/// Once an actor has 1,024 tasks or 512 KiB of inputs, it refuses some messages with `Error::Full` until tasks finish or are cancelled. These are the
+/// message types whose handlers have already added a task in this process. One handler can add more, up to 1 MiB together with the reminders.
+///
+/// A result that exceeds 512 KiB or cannot be serialized causes [`TaskFailed`] at once, because a retry would only repeat the effect. An actor
+/// saves at most 512 KiB of results that it could not handle. The tasks whose results do not fit run again.
+///
+/// # Keys
+///
+/// `odeon tasks` shows how many runs each task has prevented by holding its key. The metric `odeon_task_runs_skipped_total` has the total.
+///
+/// A failed task whose key is used again stays listed under a key such as `export#5f0c19d2`, until its [`TaskFailed`] is handled. If an operator
+/// retries it, it runs beside the later task. An actor without a handler for [`TaskFailed`] keeps the first and the nine latest failures of each
+/// key, and logs the others as it removes them. It keeps fewer if their inputs would fill its room for tasks.
+///
+/// # Tasks that crash their worker
+///
+/// A task is delayed and reported if its actor crashes three times during the task.
+///
+/// A task that exits its process or runs out of memory interrupts all tasks of that worker. To find the cause, Odeon separates the tasks that have
+/// `attempts`. After two crashes of their worker in a row, at most 256 of them run in a process. After three crashes, each runs alone among the tasks
+/// that were interrupted so often.
+///
+/// If the worker crashes again while a task runs alone, all crashes in that row count as the task's attempts. A task with `attempts` of 4 or less
+/// therefore fails after four crashes, and one with `attempts = 10` fails after ten. A task without `attempts` is retried with a delay of up to a
+/// minute.
+///
+/// A stop, a deployment, and a crash of only the actor use no attempt.
+///
+/// # The statuses in `odeon tasks`
+///
+/// | status | meaning |
+/// |---|---|
+/// | `active` | An attempt is running or queued. |
+/// | `waiting` | The task is between two attempts. |
+/// | `failed` | The actor has not handled the failure. `retry` makes another attempt, and `cancel` removes the task. |
+/// | `succeeded` | The actor has not handled the result. `cancel` discards it although the call has taken effect, so prefer to fix the handler. |
+///
+/// `cancel` also removes the earlier failures under that key. `odeon inspect` and the dashboard show the tasks of one actor with their ids.
 #[derive(Clone)]
 pub struct Task(pub(crate) Arc<AttemptState>);
 
@@ -130,5 +185,7 @@ pub struct TaskFailed {
     /// The number of attempts.
     pub attempts: u32,
     /// Whether some attempt may have had an effect, for example because it has timed out or has lost its connection.
+    ///
+    /// It is false only if the first attempt has returned a permanent error, or if no attempt has begun.
     pub may_have_run: bool,
 }

@@ -66,8 +66,8 @@ const POLL_INTERVAL: Duration = Duration::from_micros(50);
 
 /// A standalone [`System`] whose clock is paused until the test advances it.
 ///
-/// The clock drives `ctx.now()`, timers, reminders, retries of deliveries, the timeouts and retries of tasks, `within`, `idle` and `expire`. The timeouts of asks, the delays
-/// of restarts and `tokio::time::sleep` use real time.
+/// The clock drives `ctx.now()`, timers, reminders, retries of deliveries, the timeouts and retries of tasks, `within`, `idle` and
+/// `expire`. The timeouts of asks, the delays of restarts, `SystemTime::now` and `tokio::time::sleep` use real time.
 ///
 /// States are kept in memory, and every message is serialized as it would be between hosts. Dropping the value ends all actors.
 pub struct TestSystem(TestHandle);
@@ -114,7 +114,8 @@ impl TestSystem {
 
     /// Waits until all mailboxes are empty, no handler is running, and everything that is due has happened.
     ///
-    /// It waits for piped futures, and for durable tasks unless they are in [`Task::sleep`]. It does not wait for `ctx.spawn`.
+    /// It waits for the deliveries that can finish, for piped futures, and for durable tasks unless they are in [`Task::sleep`]. It does not
+    /// wait for `ctx.spawn`.
     ///
     /// # Panics
     ///
@@ -150,6 +151,8 @@ impl TestSystem {
     ///
     /// Its unsaved changes, timers and tasks are lost, and `stopping` does not run. A durable actor continues from its saved state with its
     /// next message, reminder or delivery. The system does not settle first, so the actor may be in the middle of its work.
+    ///
+    /// An actor that had unfinished deliveries resumes them with its next message, or after three seconds on the paused clock.
     ///
     /// # Panics
     ///

@@ -48,6 +48,9 @@ async fn until(mut phases: watch::Receiver<Phase>, phase: Phase) {
 ///
 /// Handlers can extract `ConnectInfo<SocketAddr>`.
 ///
+/// Requests in flight have the deployment's grace period to complete, or 2 s when the agent stops. An idle keep-alive connection is closed after
+/// half a second.
+///
 /// # Errors
 ///
 /// Fails if the worker has not [declared](crate::Worker::listen) the listener.
@@ -95,6 +98,8 @@ async fn hand_over(
 }
 
 /// Responds with the messages of a subscription as server-sent events, each as JSON. An event named `missed` reports lost messages.
+///
+/// The messages are sent even if their type is `internal`, because you choose that type here.
 pub fn events<M: Message>(subscription: Subscription<M>) -> Response {
     let messages = subscription.map(|next| match next {
         Ok(message) => crate::json::encode(&message)

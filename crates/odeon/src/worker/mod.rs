@@ -179,6 +179,17 @@ impl Worker {
     /// The agent spreads named actors and troupe members over the processes. Each process runs the [`serve`](Worker::serve) function,
     /// and they share the listening sockets. The environment variable `ODEON_PROCESSES`, a number or `cores`, overrides this setting.
     /// A standalone program always has one process.
+    ///
+    /// A new named actor starts in the process that has the fewest actors, and a new troupe member in the one with the fewest members of that
+    /// troupe. Anonymous children stay in the process of their creator, unless it uses [`Creation::spread`](crate::Creation::spread). Messages
+    /// between the processes pass through the agent. A connection stays with the process that accepted it.
+    ///
+    /// The agent starts one process, learns the number from it, and starts the others. They begin to serve and to take actors when all of them
+    /// run, because the first one would otherwise get every name. If one fails to start, the others begin without it. A starting agent is ready
+    /// only when all of them run.
+    ///
+    /// The named actors of a process that has crashed do not move back, because rebalancing works only between hosts. The restarted process gets
+    /// the new actors until it has caught up.
     pub fn processes(mut self, count: usize) -> Self {
         self.program.processes = ProcessCount::Fixed(count);
         self

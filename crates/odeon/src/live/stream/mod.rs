@@ -38,6 +38,23 @@ use tokio::task::AbortHandle;
 ///
 /// The producer waits while the consumer is behind, and dropping the stream cancels the producer. Begin to read it within 30 seconds,
 /// because the producer otherwise assumes that the reply was lost.
+///
+/// It also implements `Stream`. The ask's timeout applies only until the stream is open, and the stream can then stay open for any time. Items
+/// travel in batches. Items of another build follow the rules of schema evolution, and the plan of a deployment checks them like replies.
+///
+/// # How a stream ends
+///
+/// | event | result |
+/// |---|---|
+/// | The producer returns `Ok`. | `next` returns `None` after the last item. |
+/// | The producer returns an error or panics. | `next` returns the items that were sent, and then `Error::Handler`. |
+/// | The producer's actor exits or moves. | `next` returns the items that were sent, and then `Error::ActorStopped`. |
+/// | The producer's process or host is lost. | `next` returns an error. Items that were still buffered there are lost. |
+/// | The consumer drops the stream. | The producer's future is dropped. |
+/// | The consumer's process is lost, or it does not begin to read within 30 s. | The producer's future is dropped after 30 to 60 s. |
+///
+/// A stream does not follow an actor that moves. A move waits up to 5 s for open streams, and a deployment up to 30 s, while the actor continues
+/// to handle messages.
 #[must_use = "dropping a stream cancels it"]
 pub struct ReplyStream<T: Schema + Send + 'static> {
     /// `None` once the source has exited.

@@ -77,6 +77,8 @@ impl<A: Actor> Context<A> {
     ///
     /// `produce` runs as a [task](Self::spawn), so the actor continues to handle messages. The stream ends when it returns, and the
     /// consumer receives its error if it fails. It is dropped if the consumer cancels the stream or this actor exits.
+    ///
+    /// The future cannot borrow the actor's state. Clone what it needs, or let it ask the actor.
     pub fn stream<T, F>(&mut self, produce: impl FnOnce(StreamSender<T>) -> F) -> ReplyStream<T>
     where
         T: Schema + Send + 'static,

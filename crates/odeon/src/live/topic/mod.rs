@@ -34,6 +34,15 @@ use subscriber::{ActorSubscriber, Subscriber};
 ///
 /// A [`Subscription`] yields it as an error. An actor receives it as a message if it has a handler for it, and otherwise a warning is
 /// logged.
+///
+/// | subscriber | buffer | which messages are lost |
+/// |---|---|---|
+/// | an actor | its mailbox | the newest |
+/// | a [`Subscription`] | 1,024 messages or 4 MiB | the oldest |
+/// | a whole process or host | 8 MiB in the agent | the newest, which its subscribers learn with the next message |
+///
+/// Messages that were lost in a network partition or a failover are reported when the next message of the same publishing process arrives. A loss
+/// before the first or after the last message that a subscriber gets from a process is not detected.
 #[crate::message(name = "odeon.Missed", internal)]
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("missed {count} messages of the topic {topic}")]
@@ -52,6 +61,14 @@ impl From<Missed> for Error {
 }
 
 /// A handle for publishing messages of type `M` under a name, and for subscribing to them. It is cheap to clone.
+///
+/// One topic can carry several message types, and each subscriber gets only the type that it asked for. Publishers and subscribers of different
+/// builds follow the rules of schema evolution. The plan of a deployment checks only the message types for which an actor has a handler.
+///
+/// # Limits
+///
+/// A topic's name has at most 512 bytes and no control characters. One host can subscribe to 262,144 topics. A message has at most 120 KiB. HTTP
+/// clients and `odeon subscribe` get a message only if it fits in that size together with its JSON.
 pub struct Topic<M> {
     system: Arc<SystemInner>,
     name: Arc<str>,
@@ -77,6 +94,11 @@ impl<M: Message> Topic<M> {
     ///
     /// A durable actor publishes after the commit of its handler, and not at all if that handler is undone.
     ///
+    /// The exception is a handler that asks after it has published. An actor with `within` publishes at once.
+    ///
+    /// Publishing succeeds even if there are no subscribers. The message crosses the network once for each host that has subscribers. You can
+    /// retry after `Error::Full`.
+    ///
     /// # Errors
     ///
     /// Returns `Error::TooBig` if the message exceeds 120 KiB, `Error::Full` if this host's agent is 8 MiB behind, and
@@ -86,6 +108,9 @@ impl<M: Message> Topic<M> {
     }
 
     /// Subscribes outside of an actor. Once this has returned, the subscription receives the messages from every reachable host.
+    ///
+    /// It returns when the other hosts know of the subscription, or after two seconds if a host does not respond. [`Context::subscribe`] does the
+    /// same.
     ///
     /// # Errors
     ///
@@ -156,6 +181,8 @@ pub(crate) fn unsubscribe(cell: &Arc<dyn AnyCell>, topic: &Arc<str>, type_id: u6
 /// The messages of a topic, in order for each publisher. Dropping it unsubscribes.
 ///
 /// It buffers the newest 1,024 messages or 4 MiB. Older ones are dropped, and [`Missed`] takes their place.
+///
+/// It also implements `Stream`.
 pub struct Subscription<M> {
     buffer: Arc<LossyBuffer<Arc<Publication>>>,
     guard: SubscriptionGuard,

@@ -73,6 +73,24 @@ impl<A: Actor> Context<A> {
     ///
     /// A watch of a global name applies to its current instance, which is started as it would be for a message. Watching the same target
     /// again has no effect. The watch ends when this actor exits or restarts.
+    ///
+    /// The target is an `ActorRef`, a `Recipient` or an `Address`. A troupe cannot be watched, and gives the cause `WatchFailed`. A parent does
+    /// not need to watch its children, because `child_exited` reports them.
+    ///
+    /// - `Terminated` arrives after the messages that the target sent to this actor before it exited. Between processes, it waits up to a second
+    ///   for them.
+    /// - When a global name continues elsewhere, for example after a deployment, a drain or rebalancing, the cause is `Moved`. You can then watch
+    ///   the name again.
+    /// - A restart in place after a panic keeps the target's address, so it is not an exit. A deactivation is not an exit either.
+    /// - Watches are not saved and do not move with this actor. A durable actor sets them again in `started`.
+    ///
+    /// # Unreachable hosts
+    ///
+    /// A host that does not respond may be dead, or only cut off. This actor therefore receives [`Unreachable`] within a few seconds, and
+    /// [`Reachable`] if the host responds again. Use these for what people see, and use `Terminated` to release resources.
+    ///
+    /// `Terminated` has the cause `HostLost` when the cluster declares the host dead after 30 s, or when its agent restarts. For a global name,
+    /// it arrives as soon as the name has been granted to another host.
     pub fn watch(&mut self, target: impl Into<Address>)
     where
         A: Handler<Terminated>,
