@@ -103,8 +103,8 @@ def test_a_second_ctrl_c_ends_a_program_whose_handler_is_stuck(tmp_path):
         assert until(lambda: process.send_signal(signal.SIGINT) or process.poll()) == 130
 
 
-@pytest.mark.parametrize("message", ["Sleep", "SleepInTask"])
-def test_a_blocking_call_in_a_handler_is_logged(message, tmp_path):
-    with program(f"await counter.ask({message}(0.5))", tmp_path) as process:
+def test_each_handler_with_a_blocking_call_is_logged(tmp_path):
+    with program("await counter.ask(Sleep(0.5)); await counter.ask(SleepInTask(0.5))", tmp_path) as process:
         lines = process.communicate(timeout=20)[1].splitlines()
+    for message in ('Sleep"', 'SleepInTask"'):
         assert any(all(part in line for part in ("blocking=True", "py.counter/1", message)) for line in lines), lines

@@ -5,11 +5,13 @@
 
 use super::{RUNNER, Runner, Scheduler};
 use crate::core::clock;
+use parking_lot::Mutex;
 use std::{
+    collections::BTreeMap,
     fmt, ptr,
     sync::{
         Arc,
-        atomic::{AtomicU64, Ordering, fence},
+        atomic::{Ordering, fence},
     },
     task::Waker,
     time::Duration,
@@ -23,12 +25,25 @@ const WARNING_INTERVAL: Duration = Duration::from_secs(10);
 /// The event loop that runs the cells of a hosted scheduler.
 pub(super) struct EventLoop {
     waker: Waker,
-    next_warning: AtomicU64,
+    /// By the handler's name, so that the warning of one handler does not hide that of another.
+    next_warnings: Mutex<BTreeMap<&'static str, u64>>,
 }
 
 impl EventLoop {
     pub(super) const fn new(waker: Waker) -> Self {
-        Self { waker, next_warning: AtomicU64::new(0) }
+        Self { waker, next_warnings: Mutex::new(BTreeMap::new()) }
+    }
+
+    /// Returns whether a warning about this handler is due, and if so postpones the next one.
+    fn take_warning(&self, handler: &'static str) -> bool {
+        let now = clock::coarse();
+        let mut next_warnings = self.next_warnings.lock();
+        let next = next_warnings.entry(handler).or_default();
+        let is_due = *next <= now;
+        if is_due {
+            *next = now + clock::nanos(WARNING_INTERVAL);
+        }
+        is_due
     }
 
     pub(super) fn wake(&self, scheduler: &Scheduler) {
@@ -40,10 +55,8 @@ impl EventLoop {
 
 impl Scheduler {
     /// Logs that an actor's code keeps the event loop from running.
-    pub(crate) fn warn_of_blocked_loop(&self, actor: &str, handler: &str) {
-        let (Some(event_loop), now) = (&self.event_loop, clock::coarse()) else { return };
-        let later = |next| (next <= now).then(|| now + clock::nanos(WARNING_INTERVAL));
-        if event_loop.next_warning.try_update(Ordering::Relaxed, Ordering::Relaxed, later).is_ok() {
+    pub(crate) fn warn_of_blocked_loop(&self, actor: &str, handler: &'static str) {
+        if self.event_loop.as_ref().is_some_and(|event_loop| event_loop.take_warning(handler)) {
             tracing::warn!(
                 actor,
                 handler,
