@@ -5,6 +5,7 @@ import enum
 import json
 import random
 import sys
+import time
 import types
 from datetime import date, timedelta
 from typing import Annotated, Literal
@@ -134,6 +135,21 @@ class Stall(odeon.Actor, name="py.stall"):
         raise KeyError("seat")
 
 
+class Slow(BaseModel, odeon.Message[None], json_schema_extra=lambda _: time.sleep(1)):
+    count: int = Field(alias="n")
+
+
+class Stuck(BaseModel, odeon.Message[None], json_schema_extra=lambda _: time.sleep(5)): ...
+
+
+class SlowSchema(odeon.Actor, name="py.slow_schema"):
+    def slow(self, _: Slow): ...
+
+
+class StuckSchema(odeon.Actor, name="py.stuck_schema"):
+    def stuck(self, _: Stuck): ...
+
+
 class Member(BaseModel):
     pin: SecretStr
     note: str = Field(exclude=True)
@@ -203,6 +219,11 @@ def test_the_schema_of_a_message_is_that_of_pydantic(client):
     assert "$ref" not in json.dumps(messages) and "oneOf" in messages["Plain"]["schema"]["properties"]["booking"]
 
 
+def test_a_slow_worker_gives_its_own_schema_or_none(client):
+    assert [*client.get("types/py.slow_schema").json()["messages"][0]["schema"]["properties"]] == ["n"]
+    assert "did not describe its types in time" in client.get("types/py.stuck_schema").json()["error"]["message"]
+
+
 def test_a_union_of_models_within_a_dataclass_follows_its_discriminator(client):
     assert ask(client, "Plain", {"booking": {"cents": -5}}).json() == "Debit(cents=-5)"
 
@@ -257,4 +278,4 @@ def test_the_schema_of_arguments_is_that_of_pydantic(client):
 
 
 if __name__ == "__main__":
-    odeon.run(Desk, Stall, processes=1)
+    odeon.run(Desk, Stall, SlowSchema, StuckSchema, processes=1)

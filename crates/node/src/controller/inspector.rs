@@ -1,10 +1,10 @@
 //! Asks this host's workers about their actors and types, and records the activity that they report.
 
-use super::{Parts, processes::ProcessTable, shapes::KeptShapes};
+use super::{Parts, processes::ProcessTable};
 use crate::{
     observe::{
         events::{EventLog, event},
-        host::{AskedWorker, LocalWorkers, outline},
+        host::{AskedWorker, LocalWorkers},
         metrics::Metrics,
         traces::Tracer,
     },
@@ -13,10 +13,10 @@ use crate::{
     workflows::Workflows,
 };
 use odeon_protocol::{
-    WorkerId,
+    Reason, WorkerId,
     activity::{Activity, Work},
     api::{Event, EventKind, HandlerFailure, TypeDetail},
-    control::Refusal,
+    control::{Refusal, TypeInfo},
     state::UnsavedStates,
 };
 use odeon_router::RouterHandle;
@@ -67,19 +67,17 @@ impl Inspector {
     pub(super) fn describe_types(
         &self,
         processes: &ProcessTable,
-        shapes: &KeptShapes,
         name: Option<String>,
     ) -> impl Future<Output = Result<Vec<TypeDetail>, Refusal>> + use<> {
         let mut infos = processes.types.infos();
         infos.retain(|info| name.as_ref().is_none_or(|name| *name == info.name));
-        let outlines = infos.iter().filter_map(|info| {
-            let process = processes.types.workers(&info.name).next()?;
-            let durable = processes.workers.get(&process)?.durable.contains(&info.name);
-            Some((process, outline(info, durable, |fingerprint| shapes.get(fingerprint))))
-        });
-        let outlines: Vec<_> = outlines.collect();
-        let local = self.local_workers(processes, &|process| outlines.iter().any(|(of, _)| *of == process));
-        async move { Ok(local.describe(outlines, name).await) }
+        let with_worker = |info: &TypeInfo| Some((processes.types.workers(&info.name).next()?, info.name.clone()));
+        let types: Vec<_> = infos.iter().filter_map(with_worker).collect();
+        let local = self.local_workers(processes, &|process| types.iter().any(|(of, _)| *of == process));
+        async move {
+            let described = local.describe(&types, name).await;
+            described.ok_or_else(|| Refusal::new(Reason::Deadline, "a worker did not describe its types in time"))
+        }
     }
 
     /// Returns the recent failures of an actor on this host, including that of its last wake.

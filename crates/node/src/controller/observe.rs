@@ -78,9 +78,7 @@ impl Controller {
                 let query = ListQuery { limit: Some(ACTORS_LISTED_MAX), ..ListQuery::default() };
                 self.answer(reply, async move { Ok(local.actors(query).await.items) });
             }
-            HostQuery::DescribeTypes(name) => {
-                self.answer(reply, self.inspector.describe_types(&self.processes, &self.shapes, name))
-            }
+            HostQuery::DescribeTypes(name) => self.answer(reply, self.inspector.describe_types(&self.processes, name)),
             HostQuery::ConvertArgs(args) => {
                 let chosen = self.processes.pick_worker(&args.type_name, None, &self.records);
                 let local = self.inspector.local_workers(&self.processes, &|process| Some(process) == chosen);

@@ -109,6 +109,10 @@ impl Observer {
     pub(crate) async fn describe_types(self, name: Option<String>) -> Result<Vec<TypeDetail>, Refusal> {
         let (me, asked) = (self.convention.me(), HostQuery::DescribeTypes(name.clone()));
         let mut found = self.ask::<Vec<TypeDetail>>(&asked, |node| node == me).await.given;
+        if found.is_empty() {
+            let text = "a worker of this host did not describe its types in time. Try again, or see `odeon workers`";
+            return Err(Refusal::new(Reason::Deadline, text));
+        }
         let mut missing = Vec::new();
         if name.is_none() || found.iter().all(|(_, types)| types.is_empty()) {
             let others = self.ask(&asked, |node| node != me).await;

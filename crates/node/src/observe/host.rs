@@ -4,21 +4,19 @@ use crate::questions::WorkerQuestions;
 use odeon_protocol::{
     Serial, WorkerId,
     activity::WorkerQuery,
-    api::{ActorDetail, ActorRow, ListQuery, MessageDetail, Page, TypeDetail},
-    control::{FromAgent, ToAgent, TypeInfo},
-    shape::{
-        Shape,
-        json_schema::{FieldNotes, example, schema},
-    },
+    api::{ActorDetail, ActorRow, ListQuery, Page, TypeDetail},
+    control::{FromAgent, ToAgent},
 };
 use odeon_router::RouterHandle;
 use serde::de::DeserializeOwned;
-use serde_json::{Value, json};
+use serde_json::json;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
 /// This is shorter than the wait for the host, so that one slow worker does not hide the others.
 const WORKER_WAIT: Duration = Duration::from_millis(600);
+/// A Python worker needs longer for its types, because pydantic generates their schemas.
+pub(super) const DESCRIPTION_WAIT: Duration = Duration::from_secs(4);
 
 /// A worker that is asked.
 pub(crate) struct AskedWorker {
@@ -40,7 +38,10 @@ pub(crate) struct LocalWorkers {
 impl LocalWorkers {
     /// Returns each worker's answer, or `None` if it gave none.
     pub(crate) async fn ask<T: DeserializeOwned>(&self, query: WorkerQuery) -> Vec<(&AskedWorker, Option<T>)> {
-        let (json, deadline, mut answers) = (json!(query).to_string(), Instant::now() + WORKER_WAIT, Vec::new());
+        let wait = if matches!(query, WorkerQuery::Types(_)) { DESCRIPTION_WAIT } else { WORKER_WAIT };
+        let deadline = Instant::now() + wait;
+        let json = json!(query).to_string();
+        let mut answers = Vec::new();
         let send = |worker: &AskedWorker| {
             let (request, answer) = self.questions.open(worker.process);
             self.router.control(worker.process, &FromAgent::Query { request, json: json.clone() });
@@ -87,43 +88,14 @@ impl LocalWorkers {
         ActorDetail { notes, ..ActorDetail::default() }
     }
 
-    /// Replaces each outline by its worker's own description, which has the doc comments and the exact JSON names.
-    pub(crate) async fn describe(
-        &self,
-        mut outlines: Vec<(WorkerId, TypeDetail)>,
-        name: Option<String>,
-    ) -> Vec<TypeDetail> {
+    /// Has each type described by the worker that is listed with it. Returns `None` if one of them gives no answer.
+    pub(crate) async fn describe(&self, types: &[(WorkerId, String)], name: Option<String>) -> Option<Vec<TypeDetail>> {
+        let mut described = Vec::new();
         for (worker, details) in self.ask::<Vec<TypeDetail>>(WorkerQuery::Types(name)).await {
-            for detail in details.unwrap_or_default() {
-                let is_same = |(of, outline): &&mut (WorkerId, TypeDetail)| {
-                    *of == worker.process && outline.type_name == detail.type_name
-                };
-                if let Some((_, outline)) = outlines.iter_mut().find(is_same) {
-                    *outline = detail;
-                }
-            }
+            let is_listed =
+                |detail: &TypeDetail| types.iter().any(|(of, name)| *of == worker.process && *name == detail.type_name);
+            described.extend(details?.into_iter().filter(is_listed));
         }
-        outlines.into_iter().map(|(_, detail)| detail).collect()
+        Some(described)
     }
-}
-
-/// Describes a type from the schemas that the agent knows. This is all that is known about the types of an older worker.
-pub(crate) fn outline(info: &TypeInfo, durable: bool, shape_of: impl Fn(u64) -> Option<Vec<u8>>) -> TypeDetail {
-    let schema_of = |fingerprint| -> Value {
-        let shape = shape_of(fingerprint).and_then(|bytes| Shape::read(&bytes));
-        schema(&shape.unwrap_or(Shape::Opaque(fingerprint)), &FieldNotes::new())
-    };
-    let messages = info.messages.iter().map(|message| {
-        let (schema, reply) =
-            (schema_of(message.fingerprint), message.reply.map_or(json!({ "type": "null" }), schema_of));
-        MessageDetail {
-            name: message.name.clone(),
-            example: example(&schema),
-            schema,
-            reply,
-            ..MessageDetail::default()
-        }
-    });
-    let (type_name, requires) = (info.name.clone(), info.policy.requires.clone());
-    TypeDetail { type_name, requires, durable, args: json!({}), messages: messages.collect() }
 }

@@ -72,13 +72,17 @@ impl Observer {
 
     async fn ask<T: DeserializeOwned>(&self, query: &HostQuery, is_asked: impl Fn(NodeId) -> bool) -> Answers<T> {
         let (mut hosts, order) = (self.convention.hosts(), HostOrder::Query(json!(query).to_string()));
+        let wait = match query {
+            HostQuery::DescribeTypes(_) => HOST_WAIT + host::DESCRIPTION_WAIT,
+            _ => HOST_WAIT,
+        };
         hosts.retain(|host| is_asked(host.node));
         hosts.sort_by(|one, other| one.name.cmp(&other.name));
         let asked = hosts.into_iter().map(|host| {
             let (convention, order, node) = (self.convention.clone(), order.clone(), host.node);
             let level = convention.directory(|directory| directory.member(node).map_or(0, |member| member.level));
             let can_answer = node == convention.me() || host.liveness != Liveness::Down && level >= QUERIES_LEVEL;
-            let within = if host.liveness == Liveness::Suspect { SUSPECT_WAIT } else { HOST_WAIT };
+            let within = if host.liveness == Liveness::Suspect { SUSPECT_WAIT } else { wait };
             let answer = async move { timeout(within, convention.order(node, order)).await.ok()?.ok() };
             (host.name, can_answer.then(|| tokio::spawn(boxed(answer))))
         });
