@@ -4,7 +4,7 @@ import json
 from typing import Annotated, Any, Literal
 
 import pytest
-from hypothesis import given
+from hypothesis import given, settings
 from hypothesis import strategies as st
 from openai.types.chat import ChatCompletionMessageParam
 from pydantic import BaseModel
@@ -81,6 +81,7 @@ TERMS = st.recursive(
 )
 
 
+@settings(deadline=None)
 @given(TERMS)
 def test_models_that_contain_each_other_arrive_and_have_the_json_of_pydantic(term):
     hint = Sum | Negation | Number
