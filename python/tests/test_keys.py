@@ -92,5 +92,11 @@ def test_one_spelling_of_a_key_creates_actors_and_stored_ones_stay_reachable(clu
     assert cluster.odeon("ask", "py.day/20240229", "Count") == 2
 
 
+@pytest.mark.parametrize(("key", "cause"), [("1" * 600, "longer than 512 bytes"), ("1\n", "control character")])
+async def test_the_test_kit_refuses_a_key_that_a_cluster_refuses(system, key, cause):
+    with pytest.raises(odeon.Error, match=cause):
+        await system.named(Seat, key).ask(Count())
+
+
 if __name__ == "__main__":
     odeon.run(Day, Seat, processes=1)

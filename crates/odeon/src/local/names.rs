@@ -22,6 +22,7 @@ use crate::{
 };
 use odeon_protocol::{
     Address, Direct, ExitCause, Reason, Serial,
+    address::check_name,
     control::{Placed, Refusal},
     state::StateBytes,
 };
@@ -173,6 +174,14 @@ impl LocalNames {
         Ok(Some(LocalName { state: LocalNameState::Dormant, proven: true, ..LocalName::new(declaration) }))
     }
 
+    /// Refuses a name that a cluster would refuse, unless it has a state already.
+    fn check_new_name(&self, name: &str) -> Result {
+        match check_name(name) {
+            Err(why) if !self.states.contains(name) => Err(Error::Protocol { text: why.to_string(), may_have_run: false }),
+            _ => Ok(()),
+        }
+    }
+
     /// Reads the state for a new instance, and stores its declaration (N-4).
     pub(super) fn load(&self, name: Arc<str>, epoch: u64) -> BoxFuture<'static, Result<Option<StateBytes>, Refusal>> {
         let table = self.table.lock();
@@ -258,6 +267,7 @@ impl LocalNames {
                     return SendOutcome::Refused(closing(name), envelope);
                 }
                 let by_key = || {
+                    self.check_new_name(name)?;
                     let declaration = LocalDeclaration::by_key(system, name)?;
                     self.states.check_storage(declaration.kind, name)?;
                     Ok(LocalName::new(declaration))

@@ -121,6 +121,18 @@ async fn the_empty_key_is_listed() {
 }
 
 #[tokio::test]
+async fn a_key_that_a_cluster_refuses_creates_no_actor() {
+    let (folder, _) = folder_with_state().await;
+    let system = open(folder.path()).unwrap();
+    for (key, cause) in [("x".repeat(600), "longer than 512 bytes"), ("a\nb".to_owned(), "control character")] {
+        let error = system.named::<Total>(key).ask(Add(1)).await.unwrap_err();
+        assert!(error.to_string().contains(cause) && !error.may_have_run(), "{error}");
+    }
+    assert_eq!(system.keys::<Total>().all().await.unwrap(), ["a"]);
+    system.stop().await;
+}
+
+#[tokio::test]
 async fn a_file_of_format_1_is_read() {
     let (folder, file) = folder_with_state().await;
     rewrite_in_format_1(&file, 1);
