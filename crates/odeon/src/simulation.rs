@@ -64,10 +64,7 @@ impl SimulatedWorker {
         let welcome = handshake(socket, Introduction { hello, program: worker.program }, None).await?.welcome;
         let blocks = (welcome.block, welcome.placed_block);
         let process = Self::new((welcome.node, welcome.boot), blocks, &worker, tokio);
-        process.link.exchange_shapes(true);
-        process.link.has_workflows.store(true, Ordering::Relaxed);
-        process.link.has_topics.store(true, Ordering::Relaxed);
-        process.link.declare_types(worker.types(), true);
+        process.link.declare_types(worker.types());
         process.link.say(&ToAgent::Listening);
         Ok(process)
     }

@@ -200,8 +200,6 @@ pub enum ToAgent {
         unfit: Option<String>,
     },
     /// The worker's types that set `idle`. It is sent once, at launch.
-    ///
-    /// This and the following messages need [`DEACTIVATES`](crate::frame::flags::DEACTIVATES).
     IdleTypes(Vec<String>),
     /// An idle actor has been saved and unloaded. Its address and its grant stay valid.
     Deactivated {
@@ -227,8 +225,7 @@ pub enum ToAgent {
         /// The actor.
         serial: Serial,
     },
-    /// An [`Activity`](crate::activity::Activity) as JSON. This and the next message need
-    /// [`REPORTS_ACTIVITY`](crate::frame::flags::REPORTS_ACTIVITY).
+    /// An [`Activity`](crate::activity::Activity) as JSON.
     Activity(String),
     /// The answer to [`FromAgent::Query`].
     QueryAnswer {
@@ -237,13 +234,12 @@ pub enum ToAgent {
         /// The answer as JSON. It is `null` if the worker does not know the query.
         json: String,
     },
-    /// An actor has deleted its state, so its name is freed when it ends. It needs [`WORKFLOWS`](crate::frame::flags::WORKFLOWS).
+    /// An actor has deleted its state, so its name is freed when it ends.
     Deleted {
         /// The actor.
         serial: Serial,
     },
-    /// Subscribes the process to a topic. Answered by [`FromAgent::Subscribed`]. This and the next message need
-    /// [`TOPICS`](crate::frame::flags::TOPICS).
+    /// Subscribes the process to a topic. Answered by [`FromAgent::Subscribed`].
     Subscribe {
         /// Echoed in the reply.
         request: u64,
@@ -252,7 +248,7 @@ pub enum ToAgent {
     },
     /// The process no longer has a subscriber to this topic.
     Unsubscribe(Arc<str>),
-    /// Reads or writes pages. Answered by [`FromAgent::Pages`]. It needs [`TABLES`](crate::frame::flags::TABLES).
+    /// Reads or writes pages. Answered by [`FromAgent::Pages`].
     Pages {
         /// Echoed in the reply.
         request: u64,
@@ -260,7 +256,7 @@ pub enum ToAgent {
         pages: Box<PageRequest>,
     },
     /// The worker's last actor has stopped, so the agent keeps further messages until the link closes. Answered by
-    /// [`FromAgent::Sealed`]. It needs [`SEALS`](crate::frame::flags::SEALS).
+    /// [`FromAgent::Sealed`].
     Seal {
         /// Echoed in the reply.
         request: u64,
@@ -432,8 +428,7 @@ pub enum FromAgent {
     Serve,
     /// Another version now serves instead of this worker. The worker's actors keep running.
     Retire,
-    /// Start an actor that may be deactivated. This and the following messages need
-    /// [`DEACTIVATES`](crate::frame::flags::DEACTIVATES).
+    /// Start an actor that may be deactivated.
     StartWithEpochs {
         /// The actor.
         start: Start,
@@ -452,14 +447,14 @@ pub enum FromAgent {
         /// Echoed in the reply.
         request: u64,
     },
-    /// Asks for details on behalf of an operator. It needs [`REPORTS_ACTIVITY`](crate::frame::flags::REPORTS_ACTIVITY).
+    /// Asks for details on behalf of an operator.
     Query {
         /// Echoed in the reply.
         request: u64,
         /// A [`WorkerQuery`](crate::activity::WorkerQuery) as JSON.
         json: String,
     },
-    /// The time of day for reminders and expiry. It needs [`WORKFLOWS`](crate::frame::flags::WORKFLOWS).
+    /// The time of day for reminders and expiry.
     Clock(ClusterClock),
     /// The answer to [`ToAgent::Subscribe`]. It is sent once the other hosts know of the subscription.
     Subscribed {

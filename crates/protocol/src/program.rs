@@ -1,7 +1,6 @@
 //! What a worker declares about its program in the handshake: the number of its processes, and the age of its code.
 //!
-//! The agent needs both before it admits the worker, and [`Hello`](crate::control::Hello) cannot grow. They therefore travel in
-//! [`Extension::Program`], which older agents skip. An agent that has read the extension puts an empty one on its `Welcome`.
+//! The agent needs both before it admits the worker. They travel in [`Extension::Program`].
 
 use crate::{
     control::DecodeError,
@@ -15,7 +14,7 @@ use std::str::FromStr;
 /// The environment variable that overrides a worker's [`ProcessCount`].
 pub const PROCESSES_VARIABLE: &str = "ODEON_PROCESSES";
 
-/// The contents of [`Extension::Program`] on a `Hello`. New fields may be appended.
+/// The contents of [`Extension::Program`] on a `Hello`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ProgramInfo {
     /// How many processes of the worker the agent should run.
@@ -32,12 +31,6 @@ impl ProgramInfo {
     /// Fails if the extension cannot be decoded.
     pub fn of_frame(frame: &Frame) -> Result<Self, DecodeError> {
         extension_of(frame).map_or_else(|| Ok(Self::default()), decode_known)
-    }
-
-    /// Returns whether the agent that has sent this `Welcome` reads the extension.
-    #[must_use]
-    pub fn is_supported(welcome: &Frame) -> bool {
-        extension_of(welcome).is_some()
     }
 }
 

@@ -14,7 +14,6 @@ use odeon_protocol::{
     control::{FromAgent, Placed, Policy, Refusal, Spec, Start, WireCodec},
     limits::ARGS_BYTES_MAX,
     peer::{Intent, PeerReply, PeerRequest},
-    shape::strip_shape,
 };
 use std::{collections::BTreeSet, time::Duration};
 
@@ -174,7 +173,7 @@ impl Controller {
 
     /// Tells the worker to start the actor. It may be deactivated if its grant has `spare_epochs`.
     pub(super) fn start(&mut self, serial: Serial, record: ActorRecord, spare_epochs: u8) {
-        let mut start = Start {
+        let start = Start {
             serial,
             type_name: record.type_name.clone(),
             args: record.args.clone(),
@@ -185,9 +184,6 @@ impl Controller {
             policy: record.policy.clone(),
             troupe: record.troupe(),
         };
-        if self.processes.workers.get(&record.worker).is_some_and(|worker| !worker.keeps_states) {
-            strip_shape(&mut start.args);
-        }
         let order = if spare_epochs == 0 {
             FromAgent::Start(start)
         } else {

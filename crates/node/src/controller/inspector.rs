@@ -50,11 +50,7 @@ impl Inspector {
     /// Returns a handle for querying the selected workers.
     pub(super) fn local_workers(&self, processes: &ProcessTable, is_asked: &dyn Fn(WorkerId) -> bool) -> LocalWorkers {
         let workers = processes.workers.iter().filter(|(process, worker)| worker.is_admitted() && is_asked(**process));
-        let workers = workers.map(|(process, worker)| AskedWorker {
-            process: *process,
-            id: processes.shown_id(*process),
-            answers: worker.reports_activity,
-        });
+        let workers = workers.map(|(process, _)| AskedWorker { process: *process, id: processes.shown_id(*process) });
         LocalWorkers {
             host: self.host_name.clone(),
             workers: workers.collect(),

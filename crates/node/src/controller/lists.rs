@@ -82,11 +82,7 @@ impl Controller {
     }
 }
 
-pub(super) fn actor_rows(
-    (node, boot): (NodeId, Boot),
-    host: &str,
-    actors: Vec<(WorkerId, ActorInfo)>,
-) -> Vec<ActorRow> {
+fn actor_rows((node, boot): (NodeId, Boot), host: &str, actors: Vec<(WorkerId, ActorInfo)>) -> Vec<ActorRow> {
     let row = |(worker, actor): (WorkerId, ActorInfo)| {
         let place = Address::Direct(Direct { node, boot, serial: actor.serial }).to_string();
         ActorRow {

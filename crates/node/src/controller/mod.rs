@@ -80,7 +80,6 @@ use odeon_protocol::{
     access::Access,
     api::EventKind,
     control::{Refusal, Signal, ToAgent, decode, encode},
-    shape::strip_shape,
 };
 use odeon_router::{RouterEvent, RouterHandle};
 use odeon_store::{Operations, StateKeeper};
@@ -355,10 +354,7 @@ impl Controller {
 
     fn on_message(&mut self, process: WorkerId, message: ToAgent) {
         match message {
-            ToAgent::Create { request, mut spec } => {
-                if !shapes::all_hosts_keep_states(&self.parts.convention) {
-                    strip_shape(&mut spec.args);
-                }
+            ToAgent::Create { request, spec } => {
                 if let Some(client) = self.processes.clients.get_mut(&process) {
                     client.has_children |= !spec.parent.is_none();
                 }

@@ -121,14 +121,12 @@ impl Controller {
     fn begin_move(&mut self, serial: Serial, plan: MovePlan, hosts: &[HostView]) -> Option<()> {
         let record = self.records.get(&serial).filter(|record| record.stops == StopCause::No && !self.stopping)?;
         let name = record.name.clone().filter(|name| !self.names.is_busy(name))?;
-        let knows_next = self.processes.workers.get(&record.worker).is_some_and(|worker| worker.keeps_states);
         // Rebalancing moves a deactivated actor like an active one, because a dormant name would count for no host.
         let becomes_dormant = self.processes.deactivated.contains(serial) && plan.kind != MoveKind::Optional;
         let kind = if becomes_dormant { MoveKind::Release } else { plan.kind };
         let signal = match kind {
             MoveKind::Release | MoveKind::Optional => Signal::NextIfFree,
-            MoveKind::Required if knows_next => Signal::Next,
-            MoveKind::Required => Signal::Stop,
+            MoveKind::Required => Signal::Next,
         };
         let to = match plan.to.filter(|to| *to == self.here.node) {
             _ if becomes_dormant => self.here.node,

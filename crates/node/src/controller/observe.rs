@@ -1,6 +1,6 @@
 //! Dispatches the operators' requests for lists, and the queries that [`crate::observe`] sends to each host.
 
-use super::{Controller, admin::AdminReply, lists::actor_rows, reports::OwnHost};
+use super::{Controller, admin::AdminReply, reports::OwnHost};
 use crate::host_query::HostQuery;
 use odeon_protocol::{
     Direct, Reason, WorkerId,
@@ -93,15 +93,7 @@ impl Controller {
 
     fn select_own_actors(&mut self, query: ListQuery, reply: AdminReply) {
         let local = self.inspector.local_workers(&self.processes, &|_| true);
-        if local.workers.iter().all(|worker| worker.answers) {
-            return self.answer(reply, async move { Ok(local.actors(query).await) });
-        }
-        // An older worker can only list all of its actors.
-        let (all, agent) = (self.list_actors(), (self.here.node, self.here.boot));
-        self.answer(
-            reply,
-            async move { Ok(query.select(actor_rows(agent, &local.host, all.await.unwrap_or_default()))) },
-        );
+        self.answer(reply, async move { Ok(local.actors(query).await) });
     }
 
     fn inspect_own(&self, actor: &str, place: Option<Direct>, reply: AdminReply) {

@@ -71,11 +71,6 @@ impl Controller {
     }
 }
 
-/// Returns whether every host's agent supports durable actors, schemas and moves.
-pub(super) fn all_hosts_keep_states(convention: &ConventionHandle) -> bool {
-    convention.directory(|directory| directory.hosts().all(|host| host.level >= STATES_LEVEL))
-}
-
 async fn fetch(convention: ConventionHandle, fingerprint: u64, sender: NodeId) -> Option<Vec<u8>> {
     let hosts: Vec<NodeId> = convention.directory(|directory| {
         directory.hosts().filter(|host| !host.dead && host.level >= STATES_LEVEL).map(|host| host.node).collect()

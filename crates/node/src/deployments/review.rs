@@ -45,8 +45,6 @@ pub(crate) enum ReviewError {
     WorkerExited,
     #[error("its types are provided by the --worker {}, which also has the type {other}. Deploy a build with all of them", .path.display())]
     WorkerHasOtherType { path: PathBuf, other: String },
-    #[error("its types are provided by the --worker {}, which is too old to hand them over. Stop that worker first", .0.display())]
-    WorkerTooOld(PathBuf),
     #[error("the type {0} is provided by a worker inside the agent, which cannot be replaced")]
     TypeIsEmbedded(String),
     #[error("the type {name} {TYPE_OWNED}{owner}")]

@@ -23,8 +23,6 @@ pub(crate) struct AskedWorker {
     pub(crate) process: WorkerId,
     /// The id that `odeon workers` shows.
     pub(crate) id: WorkerId,
-    /// Whether its build answers queries.
-    pub(crate) answers: bool,
 }
 
 /// Some workers of this host, and the means to ask them.
@@ -47,10 +45,9 @@ impl LocalWorkers {
             self.router.control(worker.process, &FromAgent::Query { request, json: json.clone() });
             answer
         };
-        let asked: Vec<_> = self.workers.iter().map(|worker| (worker, worker.answers.then(|| send(worker)))).collect();
+        let asked: Vec<_> = self.workers.iter().map(|worker| (worker, send(worker))).collect();
         for (worker, answer) in asked {
-            answers
-                .push((worker, if let Some(answer) = answer { timeout_at(deadline, answer).await.ok() } else { None }));
+            answers.push((worker, timeout_at(deadline, answer).await.ok()));
         }
         let parse = |answer| match answer {
             Some(Ok(ToAgent::QueryAnswer { json, .. })) => serde_json::from_str(&json).ok(),
@@ -70,19 +67,13 @@ impl LocalWorkers {
     /// Describes an actor. The result has no address if no worker has reported the actor.
     pub(crate) async fn inspect(&self, serial: Serial) -> ActorDetail {
         let mut notes = Vec::new();
-        for (AskedWorker { id, answers, .. }, answer) in
-            self.ask::<Option<ActorDetail>>(WorkerQuery::Inspect(serial)).await
-        {
+        for (AskedWorker { id, .. }, answer) in self.ask::<Option<ActorDetail>>(WorkerQuery::Inspect(serial)).await {
             match answer {
                 Some(Some(detail)) => {
                     return ActorDetail { host: Some(self.host.clone()), worker: Some(id.to_string()), ..detail };
                 }
                 Some(None) => {}
-                None if *answers => notes.push(format!("worker {id} on {} did not respond", self.host)),
-                None => notes.push(format!(
-                    "worker {id} on {} reports no details. Rebuild it with this version of Odeon",
-                    self.host
-                )),
+                None => notes.push(format!("worker {id} on {} did not respond", self.host)),
             }
         }
         ActorDetail { notes, ..ActorDetail::default() }

@@ -32,8 +32,6 @@ pub(crate) enum AdmissionError {
     TooManyTypes(usize),
     #[error("it lists the type {0} twice. Give each type a unique name")]
     DuplicateType(String),
-    #[error("it was built with a version of Odeon that does not support deployments. Rebuild it")]
-    TooOldToDeploy,
     #[error("its type {type_name} {TYPE_OWNED}{owner}. Use `odeon deploy {owner}`")]
     TypeIsDeployed { type_name: String, owner: String },
     #[error(transparent)]

@@ -56,14 +56,8 @@ pub(crate) enum ProcessGreeting {
 pub(crate) struct ProcessHello {
     pub(crate) hello: Hello,
     pub(crate) program: ProgramInfo,
-    /// Whether its build supports durable actors, schemas and moves.
-    pub(crate) keeps_states: bool,
-    /// Whether its actors can decline a move.
-    pub(crate) may_decline: bool,
-    /// Whether it reports its activity and answers queries.
-    pub(crate) reports_activity: bool,
-    /// Whether it supports workflows.
-    pub(crate) has_workflows: bool,
+    /// See [`flags::RUNS_SYSTEM`](odeon_protocol::frame::flags::RUNS_SYSTEM).
+    pub(crate) runs_system: bool,
 }
 
 /// The controller's reply to an accepted `Hello`.

@@ -4,7 +4,7 @@ use super::{AdmissionError, HelloAnswer, Kit, ProcessGreeting, ProcessHello, Wor
 use odeon_protocol::{
     PROTOCOL_VERSION, WorkerId,
     control::{FromAgent, ToAgent, decode, encode},
-    frame::{Class, Extension, Frame, Header, Kind, flags},
+    frame::{Class, Frame, Header, Kind, flags},
     level::decode_known,
     limits::HELLO_WAIT,
     program::ProgramInfo,
@@ -146,11 +146,9 @@ async fn hello(socket: &mut Socket) -> Result<(ProcessHello, Option<OwnedFd>), H
     match decode::<ToAgent>(&frame.body()) {
         Ok(ToAgent::Hello(hello)) => {
             let memory = descriptors.pop().filter(|_| frame.header.has(flags::SHARES_MEMORY));
-            let [keeps_states, may_decline, reports_activity, has_workflows] =
-                [flags::KEEPS_STATES, flags::DEACTIVATES, flags::REPORTS_ACTIVITY, flags::WORKFLOWS]
-                    .map(|flag| frame.header.has(flag));
+            let runs_system = frame.header.has(flags::RUNS_SYSTEM);
             let program = ProgramInfo::of_frame(&frame).map_err(|error| HandshakeError::Malformed(error.into()))?;
-            Ok((ProcessHello { hello, program, keeps_states, may_decline, reports_activity, has_workflows }, memory))
+            Ok((ProcessHello { hello, program, runs_system }, memory))
         }
         Ok(_) => Err(HandshakeError::NotAHello),
         Err(error) => Err(HandshakeError::Malformed(error.into())),
@@ -164,22 +162,7 @@ async fn refuse(socket: &mut Socket, why: &HandshakeError) {
 }
 
 fn control_frame(message: &FromAgent) -> Frame {
-    Frame::new(
-        Header {
-            class: Class::Urgent,
-            flags: flags::WIDE
-                | flags::KEEPS_STATES
-                | flags::DEACTIVATES
-                | flags::REPORTS_ACTIVITY
-                | flags::WORKFLOWS
-                | flags::TOPICS
-                | flags::TABLES
-                | flags::SEALS,
-            ..Header::new(Kind::Control)
-        },
-        &[Extension::Program(&[])],
-        &encode(message),
-    )
+    Frame::new(Header { class: Class::Urgent, ..Header::new(Kind::Control) }, &[], &encode(message))
 }
 
 #[cfg(test)]

@@ -1,9 +1,6 @@
 //! A lightweight client for tools. It sends operator requests and JSON messages without linking any actor code.
 
-use crate::link::{
-    handshake::{handshake, hello},
-    topics::NO_TOPICS,
-};
+use crate::link::handshake::{handshake, hello};
 pub use odeon_protocol::Failure;
 use odeon_protocol::{
     Address, Direct, Reason,
@@ -26,7 +23,6 @@ const HANGS: Duration = Duration::from_secs(60);
 pub struct Admin {
     client: Arc<JsonClient>,
     welcome: Arc<Welcome>,
-    has_topics: bool,
 }
 
 /// See [`Admin::ask_json_or_stream`].
@@ -62,11 +58,11 @@ impl Admin {
     pub async fn over(mut socket: Socket) -> Result<Self, Failure> {
         let admitted = handshake(&mut socket, hello(Role::Client), None).await;
         let admitted = admitted.map_err(|error| Failure::not_run(error.reason(), error.to_string()))?;
-        let (welcome, has_topics) = (admitted.welcome, admitted.has_topics);
+        let welcome = admitted.welcome;
         let client = JsonClient::start(socket, &welcome).map_err(|error| {
             Failure::not_run(Reason::Unreachable, format!("failed to set up the connection to the agent: {error}"))
         })?;
-        Ok(Self { client: Arc::new(client), welcome: Arc::new(welcome), has_topics })
+        Ok(Self { client: Arc::new(client), welcome: Arc::new(welcome) })
     }
 
     /// Returns the information that the agent sent in the handshake.
@@ -195,9 +191,6 @@ impl Admin {
     /// Subscribes to the messages of a topic as JSON.
     #[doc(hidden)]
     pub async fn subscribe_json(&self, topic: &str) -> Result<JsonSubscription, Failure> {
-        if !self.has_topics {
-            return Err(Failure::not_run(Reason::Unsupported, NO_TOPICS));
-        }
         self.client.subscribe(topic).await
     }
 

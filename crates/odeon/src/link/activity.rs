@@ -80,7 +80,7 @@ impl Link {
     pub(super) fn send_unsaved(&self) {
         let Some(system) = self.system() else { return };
         let lost = system.unsaved.take_lost();
-        if !lost.is_empty() && self.reports_activity.load(Ordering::Relaxed) {
+        if !lost.is_empty() && self.is_worker.load(Ordering::Relaxed) {
             self.say(&ToAgent::Activity(json!(Activity { lost, ..Activity::default() }).to_string()));
         }
         let mut observed = self.observed.lock();

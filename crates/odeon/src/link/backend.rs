@@ -22,7 +22,6 @@ use odeon_protocol::{
     frame::{self, Class, Extension, Frame, Header, Kind, flags},
     limits::{BODY_BYTES_MAX, EXTENSION_TEXT_BYTES_MAX},
     operator::OperatorCommand,
-    shape::strip_shape,
     state::{SaveId, StateBytes, StateSave, unhex},
     table::{PageReply, PageRequest},
     workflow::is_placeholder,
@@ -139,9 +138,6 @@ impl Names for LinkBackend {
     }
 
     fn create(&self, mut spec: Spec) -> BoxFuture<'static, Result<Placed, Refusal>> {
-        if !self.0.shapes.are_exchanged() {
-            strip_shape(&mut spec.args);
-        }
         let parent = spec.parent.serial;
         let answer = self.0.request_for(parent, |request| ToAgent::Create { request, spec });
         Box::pin(async move {
@@ -180,10 +176,7 @@ impl Names for LinkBackend {
     }
 
     fn deleted(&self, cell: &Arc<dyn AnyCell>) {
-        // An agent of an earlier release keeps the name dormant.
-        if self.0.has_workflows.load(Ordering::Relaxed) {
-            self.0.say(&ToAgent::Deleted { serial: cell.head().serial });
-        }
+        self.0.say(&ToAgent::Deleted { serial: cell.head().serial });
     }
 
     fn keys(&self, type_name: &str, after: Option<String>) -> BoxFuture<'static, Result<Page<String>, Refusal>> {
@@ -290,10 +283,6 @@ impl States for LinkBackend {
     }
 
     fn pages(&self, pages: PageRequest) -> BoxFuture<'static, PageReply> {
-        if !self.0.has_tables.load(Ordering::Relaxed) {
-            let text = "this host's agent does not support tables. Upgrade Odeon on it";
-            return Box::pin(std::future::ready(Err(Refusal::new(Reason::Unsupported, text))));
-        }
         let answer = self.0.request(|request| ToAgent::Pages { request, pages: Box::new(pages) });
         Box::pin(async move {
             match answer.await? {
@@ -342,7 +331,7 @@ impl Agent for LinkBackend {
 
     fn seal(&self) -> Option<BoxFuture<'static, ()>> {
         let sealed =
-            self.0.seals.load(Ordering::Relaxed).then(|| self.0.request(|request| ToAgent::Seal { request }))?;
+            self.0.is_worker.load(Ordering::Relaxed).then(|| self.0.request(|request| ToAgent::Seal { request }))?;
         Some(Box::pin(async move { drop(sealed.await) }))
     }
 
@@ -421,15 +410,9 @@ impl Link {
     }
 }
 
-/// Parses the answer to an operator command that an older agent may not know.
+/// Parses the answer to an operator command.
 fn parse<T: DeserializeOwned>(answer: Result<String, Refusal>) -> Result<T, Refusal> {
-    match answer {
-        Err(why) if why.detail() == Some(FailureDetail::UnknownRequest) => {
-            let text = "this host's agent is older than this program. Upgrade Odeon on it".to_owned();
-            Err(Refusal { reason: Reason::Unsupported, text })
-        }
-        answer => serde_json::from_str(&answer?).map_err(|_| unexpected_response()),
-    }
+    serde_json::from_str(&answer?).map_err(|_| unexpected_response())
 }
 
 pub(super) fn unexpected_response() -> Refusal {

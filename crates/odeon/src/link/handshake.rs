@@ -30,7 +30,7 @@ impl Introduction {
     fn into_frame(self, shares_memory: bool) -> Frame {
         let plain = control_frame(&ToAgent::Hello(self.hello));
         let shares = if shares_memory { flags::SHARES_MEMORY } else { 0 };
-        let flags = flags::KEEPS_STATES | flags::DEACTIVATES | flags::REPORTS_ACTIVITY | flags::WORKFLOWS | shares;
+        let flags = flags::RUNS_SYSTEM | shares;
         let program = (self.program != ProgramInfo::default()).then(|| control::encode(&self.program));
         let extension = program.as_deref().map(Extension::Program);
         Frame::new(Header { flags, ..plain.header }, extension.as_slice(), plain.body_slice())
@@ -43,26 +43,8 @@ pub(crate) struct Admitted {
     pub(crate) welcome: Welcome,
     /// The listening sockets, in the order of `welcome.listeners`.
     pub(crate) listeners: Vec<OwnedFd>,
-    /// Whether the agent supports wide flows. See [`flags::WIDE`].
-    pub(crate) is_wide: bool,
-    /// Whether the agent supports durable actors, schemas and moves.
-    pub(crate) keeps_states: bool,
-    /// See [`flags::DEACTIVATES`].
-    pub(crate) deactivates: bool,
-    /// See [`flags::REPORTS_ACTIVITY`].
-    pub(crate) takes_activity: bool,
-    /// See [`flags::WORKFLOWS`].
-    pub(crate) has_workflows: bool,
-    /// See [`flags::TOPICS`].
-    pub(crate) has_topics: bool,
-    /// See [`flags::TABLES`].
-    pub(crate) has_tables: bool,
-    /// See [`flags::SEALS`].
-    pub(crate) seals: bool,
     /// See [`flags::STAGED`].
     pub(crate) is_staged: bool,
-    /// Whether the agent can run several processes of one worker.
-    pub(crate) runs_siblings: bool,
 }
 
 /// Returns a `Hello` without types or listeners.
@@ -121,24 +103,7 @@ pub(crate) async fn handshake(
     }
     match control::decode::<FromAgent>(&frame.body()).map_err(|error| wrong(error.to_string()))? {
         FromAgent::Welcome(welcome) if welcome.listeners.len() == listeners.len() => {
-            let (is_wide, keeps_states) = (frame.header.has(flags::WIDE), frame.header.has(flags::KEEPS_STATES));
-            let (deactivates, is_staged) = (frame.header.has(flags::DEACTIVATES), frame.header.has(flags::STAGED));
-            let [takes_activity, has_workflows, has_topics] =
-                [flags::REPORTS_ACTIVITY, flags::WORKFLOWS, flags::TOPICS].map(|flag| frame.header.has(flag));
-            Ok(Admitted {
-                welcome,
-                listeners,
-                is_wide,
-                keeps_states,
-                deactivates,
-                takes_activity,
-                has_workflows,
-                has_topics,
-                has_tables: frame.header.has(flags::TABLES),
-                seals: frame.header.has(flags::SEALS),
-                is_staged,
-                runs_siblings: ProgramInfo::is_supported(&frame),
-            })
+            Ok(Admitted { welcome, listeners, is_staged: frame.header.has(flags::STAGED) })
         }
         FromAgent::Welcome(welcome) => Err(wrong(format!(
             "the number of listeners announced ({}) differs from the number passed ({})",

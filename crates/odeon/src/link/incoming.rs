@@ -81,9 +81,7 @@ impl Link {
             Kind::Returned => self.returned(system, frame),
             Kind::Settled if header.has(flags::MAY_HAVE_RUN) => self.on_lost_report(system, frame),
             Kind::Settled => {
-                if header.has(flags::WIDE) && self.is_wide.load(Ordering::Relaxed) {
-                    self.shard_of_flow(header.flow).lock().widen(header.flow);
-                }
+                self.shard_of_flow(header.flow).lock().widen(header.flow);
                 let count = u32::try_from(header.correlation).unwrap_or(u32::MAX);
                 self.settle(header.flow, (header.sequence, count), SentEnd::Settled);
             }

@@ -154,22 +154,12 @@ pub(crate) struct Link {
     observed: Mutex<activity::Observed>,
     /// It is set if this is an attached worker.
     pub(crate) external: OnceLock<Mutex<external::ExternalActors>>,
-    /// Whether this is a worker whose agent accepts reports of its activity.
-    reports_activity: AtomicBool,
-    /// Whether the agent supports workflows.
-    pub(crate) has_workflows: AtomicBool,
-    /// Whether the agent supports topics.
-    pub(crate) has_topics: AtomicBool,
-    /// Whether the agent supports tables.
-    has_tables: AtomicBool,
-    /// Whether this is a worker whose agent can seal the link.
-    seals: AtomicBool,
+    /// Whether this is a worker. It reports its activity, and seals its link when it stops.
+    is_worker: AtomicBool,
     /// Whether the agent was asked to report changes of hosts.
     watches_hosts: AtomicBool,
     /// Whether a thread writes the queued frames.
     has_thread: AtomicBool,
-    /// Whether the agent supports flows that use more than the initial window.
-    is_wide: AtomicBool,
     /// Whether the process reconnects after this link is lost.
     is_followed: AtomicBool,
 }
@@ -202,14 +192,9 @@ impl Link {
             counting: CountsChange::default(),
             observed: Mutex::default(),
             external: OnceLock::new(),
-            reports_activity: AtomicBool::new(false),
-            has_workflows: AtomicBool::new(false),
-            has_tables: AtomicBool::new(false),
-            seals: AtomicBool::new(false),
-            has_topics: AtomicBool::new(false),
+            is_worker: AtomicBool::new(false),
             watches_hosts: AtomicBool::new(false),
             has_thread: AtomicBool::new(false),
-            is_wide: AtomicBool::new(true),
             is_followed: AtomicBool::new(false),
         })
     }

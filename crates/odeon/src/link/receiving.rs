@@ -281,11 +281,9 @@ impl Incoming {
         };
         let Some(link) = self.link.upgrade() else { return };
         link.counting.changed();
-        let wide = if link.is_wide.load(Ordering::Relaxed) { flags::WIDE } else { 0 };
         for (first, count) in ranges {
             let header = Header {
                 class: Class::Urgent,
-                flags: wide,
                 to: self.sender,
                 from: self.receiver,
                 from_epoch: self.epoch,

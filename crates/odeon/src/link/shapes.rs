@@ -18,7 +18,7 @@ use std::{
     ptr,
     sync::{
         Arc,
-        atomic::{AtomicBool, AtomicU64, Ordering},
+        atomic::{AtomicU64, Ordering},
     },
     time::Duration,
 };
@@ -29,8 +29,6 @@ const RETRY_DELAY: Duration = Duration::from_secs(5);
 /// The schemas that a link knows. See the module documentation.
 #[derive(Default)]
 pub(super) struct LinkShapes {
-    /// Whether the agent supports the exchange of schemas.
-    exchanged: AtomicBool,
     known: RwLock<BTreeMap<u64, KnownShape>>,
     /// The addresses of the message tables whose schemas were sent to the agent.
     declared: KeySet,
@@ -76,10 +74,6 @@ impl KeySet {
 }
 
 impl LinkShapes {
-    pub(super) fn are_exchanged(&self) -> bool {
-        self.exchanged.load(Ordering::Relaxed)
-    }
-
     pub(super) fn is_sought(&self, fingerprint: u64) -> bool {
         matches!(self.known.read().get(&fingerprint), Some(KnownShape::Sought))
     }
@@ -113,15 +107,8 @@ impl LinkShapes {
 }
 
 impl Link {
-    /// Sets whether the agent supports the exchange of schemas. This must be called before anything is sent.
-    pub(crate) fn exchange_shapes(&self, exchanged: bool) {
-        self.shapes.exchanged.store(exchanged, Ordering::Relaxed);
-    }
-
     /// Sends the agent the schemas of all messages and replies of a worker's actor types, and the list of types that can be moved.
-    ///
-    /// `deactivates` is set if the agent supports deactivated actors.
-    pub(crate) fn declare_types(&self, types: impl Iterator<Item = &'static ActorType>, deactivates: bool) {
+    pub(crate) fn declare_types(&self, types: impl Iterator<Item = &'static ActorType>) {
         let (mut durable, mut stateless, mut idle) = (Vec::new(), Vec::new(), Vec::new());
         for kind in types {
             kind.handlers().for_each(|entry| self.declare(entry.tell));
@@ -129,10 +116,8 @@ impl Link {
             idle.extend(kind.durable().and_then(|policy| policy.idle).map(|_| kind.name.to_owned()));
             stateless.extend(kind.options.stateless.then(|| kind.name.to_owned()));
         }
-        if self.shapes.are_exchanged() {
-            self.say(&ToAgent::Movable { durable, stateless });
-        }
-        if deactivates && !idle.is_empty() {
+        self.say(&ToAgent::Movable { durable, stateless });
+        if !idle.is_empty() {
             self.say(&ToAgent::IdleTypes(idle));
         }
     }
@@ -148,11 +133,9 @@ impl Link {
 
     #[cold]
     fn declare_new(&self, table: &MessageTable, key: u64) {
-        if self.shapes.are_exchanged() {
-            let shapes = table.shapes();
-            shapes.iter().for_each(|own| self.shapes.learn(own.fingerprint, Some(&own.shape)));
-            self.say(&ToAgent::Shapes(shapes));
-        }
+        let shapes = table.shapes();
+        shapes.iter().for_each(|own| self.shapes.learn(own.fingerprint, Some(&own.shape)));
+        self.say(&ToAgent::Shapes(shapes));
         self.shapes.declared.insert(key);
     }
 
@@ -175,7 +158,6 @@ impl Link {
             known.retain(|_, shape| !matches!(shape, KnownShape::Missing { until } if *until <= clock::coarse()));
         }
         match known.get(&header.fingerprint) {
-            _ if !self.shapes.are_exchanged() => self.shapes.readable.insert(key),
             Some(KnownShape::Known(_)) => self.shapes.readable.insert(key),
             Some(KnownShape::Sought) => return true,
             Some(KnownShape::Missing { until }) if clock::coarse() < *until => {}

@@ -117,13 +117,7 @@ async fn keep(dial: AgentDial, introduction: Introduction, sender: oneshot::Send
     };
     let welcome = &admitted.welcome;
     let link = Link::new(Direct { node: welcome.node, boot: welcome.boot, serial: own_serial(welcome.block) });
-    link.is_wide.store(admitted.is_wide, Ordering::Relaxed);
-    link.has_workflows.store(admitted.has_workflows, Ordering::Relaxed);
-    link.has_tables.store(admitted.has_tables, Ordering::Relaxed);
-    link.has_topics.store(admitted.has_topics, Ordering::Relaxed);
-    link.reports_activity.store(is_worker && admitted.takes_activity, Ordering::Relaxed);
-    link.seals.store(is_worker && admitted.seals, Ordering::Relaxed);
-    link.exchange_shapes(admitted.keeps_states);
+    link.is_worker.store(is_worker, Ordering::Relaxed);
     let (begin, begun) = oneshot::channel();
     if sender.send(Ok(Greeted { link: link.clone(), admitted, begin })).is_err() || begun.await.is_err() {
         return;
@@ -159,8 +153,7 @@ async fn serve(link: Arc<Link>, socket: Socket, is_worker: bool) {
     let reporting = tokio::spawn(boxed(report_lazily(link.clone())));
     let weighing = is_worker.then(|| tokio::spawn(boxed(report_load(link.clone()))));
     let counting = tokio::spawn(boxed(link.clone().report_counts()));
-    let observing =
-        link.reports_activity.load(Ordering::Relaxed).then(|| tokio::spawn(boxed(link.clone().report_activity())));
+    let observing = link.is_worker.load(Ordering::Relaxed).then(|| tokio::spawn(boxed(link.clone().report_activity())));
     let said = |end| match end {
         Ok(()) => "the agent closed the connection".to_owned(),
         Err(error) => format!("the connection to the agent failed: {error}"),

@@ -12,21 +12,10 @@ use odeon_protocol::{
     frame::{Class, Frame},
 };
 use odeon_transport::frame_io::PushError;
-use std::sync::{Arc, atomic::Ordering};
-
-/// The error text for an agent without topics, which would close the link if it received a publication.
-pub(crate) const NO_TOPICS: &str = "this host's agent does not support topics. Upgrade Odeon on it";
+use std::sync::Arc;
 
 impl Link {
-    fn check_topics(&self) -> Result<(), Refusal> {
-        match self.has_topics.load(Ordering::Relaxed) {
-            true => Ok(()),
-            false => Err(Refusal { reason: Reason::Unsupported, text: NO_TOPICS.to_owned() }),
-        }
-    }
-
     pub(super) fn publish(&self, table: &'static MessageTable, publication: &Frame) -> Result {
-        self.check_topics()?;
         self.declare(table);
         self.queue(Class::Normal, |out| out.extend_from_slice(publication.bytes())).map_err(|error| match error {
             PushError::Full => {
@@ -37,9 +26,9 @@ impl Link {
     }
 
     pub(super) fn subscribe(self: &Arc<Self>, topic: Arc<str>) -> BoxFuture<'static, Result<(), Refusal>> {
-        let answer = self.check_topics().map(|()| self.request(|request| ToAgent::Subscribe { request, topic }));
+        let answer = self.request(|request| ToAgent::Subscribe { request, topic });
         Box::pin(async move {
-            match answer?.await? {
+            match answer.await? {
                 FromAgent::Subscribed { result, .. } => result,
                 _ => Err(unexpected_response()),
             }
@@ -47,8 +36,6 @@ impl Link {
     }
 
     pub(super) fn unsubscribe(&self, topic: Arc<str>) {
-        if self.check_topics().is_ok() {
-            self.say(&ToAgent::Unsubscribe(topic));
-        }
+        self.say(&ToAgent::Unsubscribe(topic));
     }
 }

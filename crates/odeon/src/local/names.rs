@@ -177,7 +177,9 @@ impl LocalNames {
     /// Refuses a name that a cluster would refuse, unless it has a state already.
     fn check_new_name(&self, name: &str) -> Result {
         match check_name(name) {
-            Err(why) if !self.states.contains(name) => Err(Error::Protocol { text: why.to_string(), may_have_run: false }),
+            Err(why) if !self.states.contains(name) => {
+                Err(Error::Protocol { text: why.to_string(), may_have_run: false })
+            }
             _ => Ok(()),
         }
     }

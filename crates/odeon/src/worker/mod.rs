@@ -346,18 +346,6 @@ impl Worker {
         self.types().try_for_each(ActorType::check)?;
         let program = ProgramInfo { processes: self.process_count()?, ..self.program };
         let greeted = greet(dial, Introduction { hello: self.hello(), program }).await?;
-        if program.processes != ProcessCount::default() && !greeted.admitted.runs_siblings {
-            tracing::warn!("this host's agent runs only one process of a worker. Install a newer Odeon release");
-        }
-        if let (Some(kind), false) = (self.types().find(|kind| kind.durable().is_some()), greeted.admitted.keeps_states)
-        {
-            let text = format!(
-                "{} is durable, but this host's agent does not support durable state. Install a newer Odeon \
-                 release on this host",
-                kind.name
-            );
-            return Err(Error::new(Reason::Unsupported, text));
-        }
         let (restless, event_loop) = (self.restless.unwrap_or(false), self.hosting.event_loop.take());
         let config = SystemConfig { restless, event_loop, ..SystemConfig::default() };
         let system = system_of(Arc::new(LinkBackend(greeted.link.clone())), &greeted.admitted.welcome, config)?;
@@ -369,7 +357,7 @@ impl Worker {
             system.add_listener(&name, TcpListener::from(descriptor));
         }
         let link = greeted.link.clone();
-        link.declare_types(self.types(), greeted.admitted.deactivates);
+        link.declare_types(self.types());
         if greeted.admitted.is_staged {
             system.inner.service.send_replace(ServicePhase::Staged);
         }

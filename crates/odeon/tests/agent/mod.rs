@@ -158,8 +158,6 @@ impl Agent {
         };
         let passed: Vec<_> = bound.iter().map(AsFd::as_fd).collect();
         let welcome = from_agent(&FromAgent::Welcome(welcome));
-        let keeps_states = if self.lock().store.is_enabled { flags::KEEPS_STATES } else { 0 };
-        let welcome = welcome.with_header(Header { flags: welcome.header.flags | keeps_states, ..welcome.header });
         socket.send_first(welcome.bytes(), &passed).await.unwrap();
         let (reader, writer) = socket.split().expect("two halves");
         let inlet = Inlet::new(outbox.clone(), FrameGate::default());
@@ -259,7 +257,7 @@ impl Agent {
 }
 
 fn from_agent(message: &FromAgent) -> Frame {
-    let header = Header { class: Class::Urgent, flags: flags::WIDE, ..Header::new(Kind::Control) };
+    let header = Header { class: Class::Urgent, ..Header::new(Kind::Control) };
     Frame::new(header, NONE, &control::encode(message))
 }
 

@@ -10,7 +10,6 @@ use std::{collections::HashMap, mem, sync::Arc};
 
 #[derive(Default)]
 pub(super) struct Store {
-    pub(super) is_enabled: bool,
     committed: HashMap<Arc<str>, StateBytes>,
     is_holding: bool,
     /// Saves without a response, each with its process and request number.
@@ -22,13 +21,6 @@ fn contains(state: &StateBytes, text: &str) -> bool {
 }
 
 impl Agent {
-    /// Creates an agent that admits workers with durable actors.
-    pub(crate) fn with_store() -> Self {
-        let agent = Self::new();
-        agent.lock().store.is_enabled = true;
-        agent
-    }
-
     /// Stops responding to saves.
     pub(crate) fn hold_saves(&self) {
         self.lock().store.is_holding = true;

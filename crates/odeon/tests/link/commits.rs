@@ -161,7 +161,7 @@ struct Setup {
 impl Setup {
     /// The arguments are the workers of the asker and of the helper.
     async fn new(asker: usize, helper: usize) -> Self {
-        let agent = Agent::with_store();
+        let agent = Agent::new();
         let attach = async || odeon::worker![Account, Helper].attach(agent.socket()).await.unwrap();
         let systems = [attach().await, attach().await];
         agent.place_at(0);
@@ -398,7 +398,7 @@ impl LazySender {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_reply_that_was_deferred_before_a_delivery_waits_for_its_commit() {
     for commits in [true, false] {
-        let agent = Agent::with_store();
+        let agent = Agent::new();
         let system = odeon::worker![LazySender, Helper].attach(agent.socket()).await.unwrap();
         let (sender, helper) = (system.named::<LazySender>("a"), system.named::<Helper>("a"));
         sender.ask(Note(String::new())).await.unwrap();
@@ -431,7 +431,7 @@ impl Document {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_save_above_the_limit_in_flight_begins_after_the_others_are_committed() {
     const BYTES: usize = 1_000_000;
-    let (agent, count) = (Agent::with_store(), STATES_SAVING_BYTES.div_ceil(BYTES));
+    let (agent, count) = (Agent::new(), STATES_SAVING_BYTES.div_ceil(BYTES));
     let system = odeon::worker![Document].attach(agent.socket()).await.unwrap();
     let documents: Vec<_> = (0..=count).map(|key| system.named::<Document>(key.to_string())).collect();
     for document in &documents {

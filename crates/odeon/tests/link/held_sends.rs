@@ -86,7 +86,7 @@ impl Account {
 
 /// Returns an account whose change waits for its commit.
 async fn uncommitted(key: usize) -> (Agent, System, ActorRef<Account>) {
-    let agent = Agent::with_store();
+    let agent = Agent::new();
     let system = odeon::worker![Account, Witness].attach(agent.socket()).await.unwrap();
     let account = system.named::<Account>(key.to_string());
     system.named::<Witness>("a").ask(Events).await.unwrap();

@@ -57,7 +57,7 @@ order!(Always, "reminders.always", durable = "always");
 order!(Lazy, "reminders.lazy", durable, within = "1h");
 
 async fn assert_waits<A: Handler<Pay> + Handler<Visit> + Handler<Grow>>(key: &str, commits: bool) {
-    let agent = Agent::with_store();
+    let agent = Agent::new();
     let system = odeon::worker![Always, Lazy].attach(agent.socket()).await.unwrap();
     let order = system.named::<A>(key);
     order.ask(Grow(0)).await.unwrap();
@@ -110,7 +110,7 @@ async fn a_reminder_fires_after_a_change_that_could_not_be_saved() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_reminder_that_every_message_sets_again_still_fires() {
-    let agent = Agent::with_store();
+    let agent = Agent::new();
     let system = odeon::worker![Lazy].attach(agent.socket()).await.unwrap();
     let order = system.named::<Lazy>("busy");
     // It also fires after the store was slow once, so that messages have stopped waiting for it.

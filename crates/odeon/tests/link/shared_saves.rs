@@ -45,7 +45,7 @@ impl Notes {
 
 /// Returns an actor that is blocked, so that the next messages form one batch.
 async fn blocked(gate: usize) -> (Agent, System, ActorRef<Notes>) {
-    let agent = Agent::with_store();
+    let agent = Agent::new();
     let system = odeon::worker![Notes].attach(agent.socket()).await.unwrap();
     let notes = system.named::<Notes>("a");
     notes.ask(Append(String::new())).await.unwrap();

@@ -91,7 +91,7 @@ journals! {
 
 /// Starts an actor whose save of the entry `first` is held, so that no other save can begin.
 async fn with_held_save<A: Handler<Write>>(key: &str) -> (Agent, ActorRef<A>) {
-    let agent = Agent::with_store();
+    let agent = Agent::new();
     let system = odeon::Worker::new().register::<A>().attach(agent.socket()).await.unwrap();
     let journal = system.named::<A>(key);
     journal.ask(Write("start".into())).await.unwrap();

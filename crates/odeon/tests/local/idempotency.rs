@@ -161,7 +161,7 @@ async fn a_message_that_is_built_again_is_the_same_message() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_repeat_may_switch_between_json_and_rust() {
-    let agent = Agent::with_store();
+    let agent = Agent::new();
     let system = odeon::worker![Sum].attach(agent.socket()).await.unwrap();
     let admin = Admin::over(agent.socket()).await.unwrap();
     let sum = system.named::<Sum>("a");

@@ -112,28 +112,15 @@ pub mod flags {
     pub const REPORT: u16 = 1 << 5;
     /// The frame is a barrier, not a message. It keeps its position among the messages of its flow. Its actor never sees it.
     pub const FENCE: u16 = 1 << 6;
-    /// On a message: its flow uses [`FLOW_WINDOW`](crate::limits::FLOW_WINDOW). On a report, and on the agent's reply to a greeting: the
-    /// sender and its agent can distinguish the sequence numbers of such a flow.
+    /// On a message: its flow uses [`FLOW_WINDOW`](crate::limits::FLOW_WINDOW).
     pub const WIDE: u16 = 1 << 7;
-    /// On a greeting and on the agent's reply: the sender supports durable actors, schemas and moves.
-    pub const KEEPS_STATES: u16 = 1 << 8;
+    /// On a greeting: the process runs an actor system, which can have inboxes.
+    pub const RUNS_SYSTEM: u16 = 1 << 8;
     /// On the agent's reply to a greeting: the worker is a new version that is being checked, and does not serve yet.
     pub const STAGED: u16 = 1 << 9;
     /// On a greeting: its descriptor is shared memory for the link's frames. On the agent's reply: the memory is accepted, and the last
     /// descriptor is the socket on which either side signals that there is room again.
     pub const SHARES_MEMORY: u16 = 1 << 10;
-    /// On a greeting and on the agent's reply: the sender supports deactivated actors, and moves that an actor may decline.
-    pub const DEACTIVATES: u16 = 1 << 11;
-    /// On a greeting and on the agent's reply: the sender supports the reports and queries of [`activity`](crate::activity).
-    pub const REPORTS_ACTIVITY: u16 = 1 << 12;
-    /// On a greeting and on the agent's reply: the sender supports [workflows](crate::workflow).
-    pub const WORKFLOWS: u16 = 1 << 13;
-    /// On the agent's reply to a greeting: the agent supports [topics](crate::topic).
-    pub const TOPICS: u16 = 1 << 14;
-    /// On the agent's reply to a greeting: the agent supports [tables](crate::table).
-    pub const TABLES: u16 = 1 << 15;
-    /// On the agent's reply to a greeting: the agent answers [`Seal`](crate::control::ToAgent::Seal).
-    pub const SEALS: u16 = 1;
     /// The lowest of four bits: see [`super::Header::bounced`].
     pub const BOUNCED_LOW: u16 = 1 << 8;
     /// The lowest of four bits: see [`super::Header::copy`].

@@ -77,22 +77,15 @@ pub fn split_args(args: &[u8]) -> (Option<&[u8]>, &[u8]) {
     shaped.map_or((None, args), |(shape, value)| (Some(shape), value))
 }
 
-/// Removes the shape from arguments, for a process or agent that does not support shapes.
-pub fn strip_shape(args: &mut Vec<u8>) {
-    let value = split_args(args).1.len();
-    args.drain(..args.len() - value);
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
 
     #[test]
     fn arguments_are_read_with_and_without_their_shape() {
-        let mut args = shaped_args(&[1, 2], vec![3]);
+        let args = shaped_args(&[1, 2], vec![3]);
         assert_eq!(split_args(&args), (Some(&[1, 2][..]), &[3][..]));
-        strip_shape(&mut args);
-        assert_eq!(split_args(&args), (None, &[3][..]));
+        assert_eq!(split_args(&[3]), (None, &[3][..]));
         assert_eq!(shaped_args(&[1], vec![0; ARGS_BYTES_MAX]).len(), ARGS_BYTES_MAX);
     }
 }

@@ -49,7 +49,7 @@ impl JsonTopics {
 }
 
 impl JsonClient {
-    /// Subscribes to a topic. The agent must support [topics](odeon_protocol::frame::flags::TOPICS).
+    /// Subscribes to a topic.
     ///
     /// # Errors
     /// Fails if the topic is invalid, the host has too many topics, or the connection is lost.

@@ -60,10 +60,7 @@ async fn known_failures(convention: ConventionHandle, workflows: Workflows, depl
 fn split_for_rollout(records: &Records, processes: &ProcessTable, named: &[Serial]) -> (Vec<Serial>, Vec<Serial>) {
     let mut counts = BTreeMap::<&str, usize>::new();
     named.iter().copied().partition(|serial| {
-        let may_be_released = |record: &&ActorRecord| {
-            let may_decline = processes.workers.get(&record.worker).is_some_and(|worker| worker.may_decline);
-            may_decline && record.parent.is_none() && record.is_durable(&processes.workers)
-        };
+        let may_be_released = |record: &&ActorRecord| record.parent.is_none() && record.is_durable(&processes.workers);
         let record = records.get(serial).filter(|_| !processes.deactivated.contains(*serial));
         record.filter(may_be_released).is_none_or(|record| {
             let count = counts.entry(&record.type_name).or_default();
@@ -251,7 +248,6 @@ mod tests {
         let (mut records, mut processes) = (Records::default(), table());
         let serials = Vec::from_iter((0..STARTED_PER_TYPE as u64 + 2).map(Serial));
         serials.iter().for_each(|serial| records.insert(*serial, record(Some(&format!("a/{}", serial.0)))));
-        processes.workers.get_mut(&PROCESS).unwrap().may_decline = true;
         assert!(split_for_rollout(&records, &processes, &serials).1.is_empty(), "the type is not durable");
         processes.workers.get_mut(&PROCESS).unwrap().durable = vec!["a".to_owned()];
         assert_eq!(split_for_rollout(&records, &processes, &serials).1, serials[STARTED_PER_TYPE..]);

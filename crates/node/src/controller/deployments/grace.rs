@@ -20,11 +20,7 @@ impl Controller {
         let local = self.inspector.local_workers(&self.processes, &|process| processes.contains(&process));
         let has_finished = async move {
             let answers = local.ask::<Value>(WorkerQuery::Finish { within_ms: left.as_millis() as u64, checks }).await;
-            // A worker of an earlier release answers `null`, or takes no queries.
-            checks
-                && answers
-                    .into_iter()
-                    .all(|(worker, is_open)| is_open.map_or(!worker.answers, |is_open| is_open != true))
+            checks && answers.into_iter().all(|(_, is_open)| is_open.is_some_and(|is_open| is_open != true))
         };
         let deployment = name.to_owned();
         self.begin(has_finished, move |controller, has_finished| {

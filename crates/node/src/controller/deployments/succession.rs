@@ -46,9 +46,6 @@ impl Succession {
             if let Some(other) = unit.types.iter().find(|own| !new.types.contains(own)) {
                 return Err(ReviewError::WorkerHasOtherType { path: path.to_owned(), other: other.clone() });
             }
-            if running(table, unit).is_some_and(|(_, worker)| !worker.keeps_states) {
-                return Err(ReviewError::WorkerTooOld(path.to_owned()));
-            }
             notes.push(format!("the version replaces the --worker {}. Remove that setting afterwards", path.display()));
             old.push(unit);
         }

@@ -72,7 +72,6 @@ impl Controller {
         &mut self,
         id: u32,
         hello: &mut Hello,
-        keeps_states: bool,
     ) -> Result<DeployedListeners, AdmissionError> {
         let Some(launch) = self.processes.units.get(&id).map(|unit| unit.launch.clone()) else {
             return Ok(DeployedListeners::default());
@@ -86,9 +85,6 @@ impl Controller {
         let other_versions =
             self.processes.units.values().filter(|unit| is_version(unit)).map(|unit| unit.first).collect();
         if let WorkerLaunch { name, version: Some(version), .. } = launch {
-            if !keeps_states {
-                return Err(AdmissionError::TooOldToDeploy);
-            }
             hello.name = name;
             return Ok(DeployedListeners { other_versions, addresses: version.settings.listen.clone() });
         }

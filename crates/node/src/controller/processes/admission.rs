@@ -22,7 +22,7 @@ impl Controller {
         &mut self,
         id: WorkerId,
         greeting: ProcessGreeting,
-        ProcessHello { mut hello, program, keeps_states, may_decline, reports_activity, has_workflows }: ProcessHello,
+        ProcessHello { mut hello, program, runs_system }: ProcessHello,
     ) -> Result<HelloAnswer, AdmissionError> {
         if self.stopping {
             return Err(AdmissionError::Stopping);
@@ -41,7 +41,7 @@ impl Controller {
                 Types::check(&hello.types)?;
                 dedicated = self.processes.units.get(&unit).is_some_and(|unit| unit.dedicated);
                 if !dedicated {
-                    let deployed = self.admit_deployed(unit, &mut hello, keeps_states)?;
+                    let deployed = self.admit_deployed(unit, &mut hello)?;
                     descriptors = self.listeners.take(first, &hello.listeners, &deployed)?;
                     is_staged = self.admit_program(unit, program)?;
                     listeners = hello.listeners.iter().map(|(name, _)| name.clone()).collect();
@@ -49,9 +49,7 @@ impl Controller {
                 let pid = if let ProcessGreeting::Worker { pid, .. } = greeting { pid } else { hello.pid };
                 let worker =
                     WorkerProcess { is_staged, ..WorkerProcess::new(&hello, (unit, pid, dedicated), placed_block) };
-                self.processes
-                    .workers
-                    .insert(id, WorkerProcess { keeps_states, may_decline, reports_activity, has_workflows, ..worker });
+                self.processes.workers.insert(id, worker);
             }
             (Role::Worker, ProcessGreeting::Embedded | ProcessGreeting::Client) => {
                 Types::check(&hello.types)?;
@@ -60,9 +58,7 @@ impl Controller {
                 if worker.is_attached {
                     self.check_attachment()?;
                 }
-                self.processes
-                    .workers
-                    .insert(id, WorkerProcess { keeps_states, may_decline, reports_activity, has_workflows, ..worker });
+                self.processes.workers.insert(id, worker);
             }
             (Role::Worker, _) => {
                 return Err(AdmissionError::NotStartedByAgent);
@@ -74,10 +70,9 @@ impl Controller {
             }
             _ => self.processes.admit_client(id, &hello)?,
         }
-        // The clients of the command line set no flags.
-        self.processes.set_runs_system(id, keeps_states);
+        self.processes.set_runs_system(id, runs_system);
         let is_deployed = |unit| self.processes.units.get(&unit).is_some_and(|unit| unit.launch.version.is_some());
-        if keeps_states && self.processes.workers.get(&id).is_some_and(|worker| !is_deployed(worker.unit)) {
+        if self.processes.workers.get(&id).is_some_and(|worker| !is_deployed(worker.unit)) {
             self.processes.gate.hold(id);
         }
         let welcome = Welcome {
@@ -133,9 +128,7 @@ impl Controller {
         if worker.is_attached && self.evacuation.shutdown.is_some() {
             self.parts.router.control(id, &FromAgent::Stop);
         }
-        if worker.has_workflows {
-            self.parts.router.control(id, &FromAgent::Clock(self.parts.workflows.clock()));
-        }
+        self.parts.router.control(id, &FromAgent::Clock(self.parts.workflows.clock()));
         tell_lease(&self.parts.router, id, *self.parts.convention.lease().borrow());
         self.deployments.broadcast(&self.processes.process_changed(unit, ProcessState::Running));
         if let Some(unit) = self.processes.units.get_mut(&unit) {
@@ -164,7 +157,7 @@ impl Controller {
 
     /// Gives all workers the time of day that this host has chosen.
     pub(in crate::controller) fn on_clock(&self) {
-        for (id, _) in self.processes.workers.iter().filter(|(_, worker)| worker.admitted && worker.has_workflows) {
+        for (id, _) in self.processes.workers.iter().filter(|(_, worker)| worker.admitted) {
             self.parts.router.control(*id, &FromAgent::Clock(self.parts.workflows.clock()));
         }
     }

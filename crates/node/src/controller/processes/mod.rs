@@ -133,14 +133,6 @@ pub(super) struct WorkerProcess {
     admitted: bool,
     /// Whether it waits for the order to serve.
     is_staged: bool,
-    /// Whether its build supports durable actors, schemas and moves.
-    pub(super) keeps_states: bool,
-    /// Whether its actors can decline a move.
-    pub(super) may_decline: bool,
-    /// Whether it reports its activity and answers queries.
-    pub(super) reports_activity: bool,
-    /// Whether it supports workflows.
-    pub(super) has_workflows: bool,
     pub(super) dedicated: bool,
     /// Whether it has connected through the agent's socket, as a Thespian system does. The agent cannot restart or kill it.
     pub(super) is_attached: bool,
@@ -196,10 +188,6 @@ impl WorkerProcess {
             last: Serial(0),
             admitted: false,
             is_staged: false,
-            keeps_states: false,
-            may_decline: false,
-            reports_activity: false,
-            has_workflows: false,
             dedicated,
             is_attached: false,
             paused_since: None,

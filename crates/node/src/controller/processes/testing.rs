@@ -46,7 +46,7 @@ pub(in crate::controller) fn add_worker(
     let info = |name: &String| TypeInfo { name: name.clone(), messages: Vec::new(), policy: Policy::default() };
     let hello = Hello { types: unit.types.iter().map(info).collect(), ..hello(Role::Worker) };
     let worker = WorkerProcess::new(&hello, (id, 70, false), table.new_block());
-    table.workers.insert(process, WorkerProcess { admitted: true, keeps_states: true, ..worker });
+    table.workers.insert(process, WorkerProcess { admitted: true, ..worker });
     table.offer_types(&[process]);
     received
 }

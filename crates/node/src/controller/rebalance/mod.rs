@@ -79,7 +79,7 @@ fn pause_reason(convention: &ConventionHandle, evacuation: &Evacuation, watched:
 
 /// Returns this host's types whose actors can move without losing anything.
 fn movable_types(processes: &ProcessTable) -> impl Iterator<Item = &TypeInfo> {
-    let workers = processes.workers.values().filter(|worker| worker.may_decline);
+    let workers = processes.workers.values();
     workers.flat_map(|worker| worker.types.iter().filter(|info| worker.keeps_or_has_no_state(&info.name)))
 }
 
@@ -186,7 +186,7 @@ impl Controller {
     }
 
     fn take_survey(&self, then: impl FnOnce(&mut Self, Survey) + Send + 'static) {
-        let workers = self.processes.workers.iter().filter(|(_, worker)| worker.may_decline && worker.takes_actors());
+        let workers = self.processes.workers.iter().filter(|(_, worker)| worker.takes_actors());
         let ask = |(worker, _): (&_, _)| {
             let (request, answer) = self.rebalancing.questions.open(*worker);
             self.parts.router.control(*worker, &FromAgent::ListMovable { request });

@@ -453,7 +453,7 @@ impl<K: Lane> Sending<K> {
         }
     }
 
-    /// Grows a flow to the wide window, if it is eligible, after its receiver has reported support for that window.
+    /// Grows a flow to the wide window, if it is eligible, after a report of its receiver.
     pub(crate) fn widen(&mut self, id: u32) {
         if let Some(flow) = self.flows.get_mut(&id).filter(|flow| flow.key.stays() && !flow.is_heavy) {
             flow.has_grown |= flow.window < FLOW_WINDOW;

@@ -190,7 +190,7 @@ async fn run_alone<A: Ledger>(source: Source, ending: Ending) {
 }
 
 async fn run_with_lost_save<A: Ledger>(source: Source) {
-    let agent = Agent::with_store();
+    let agent = Agent::new();
     let system = odeon::worker![Plain, Transactional, Peer].attach(agent.socket()).await.unwrap();
     let case = Case::<A>::new(&system, Some(agent.clone()), source, Ending::LostSave);
     let (waiters, asked) = (case.add_waiters().await, case.cause_change());
