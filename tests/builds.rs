@@ -10,7 +10,7 @@ use std::{
 const BRIEF: Duration = Duration::from_secs(60);
 
 /// Returns the executable that the environment variable points to. It must have been built with `features`.
-pub(crate) fn build(variable: &str, features: &str) -> PathBuf {
+fn build(variable: &str, features: &str) -> PathBuf {
     let path = std::env::var_os(variable);
     let path = path.unwrap_or_else(|| panic!("{variable} names no odeon that was built with --features {features}"));
     std::path::absolute(path).expect("a path")
@@ -52,7 +52,7 @@ fn a_host_of_another_protocol_version_gets_a_clear_error() {
 #[test]
 #[ignore = "needs an executable with short-lived certificates: .ci/long mixed-builds"]
 fn a_cluster_with_expired_certificates_forms_again() {
-    let brief = build("ODEON_NEXT", "next-level,brief-certificates");
+    let brief = build("ODEON_BRIEF", "brief-certificates");
     let probe = executable("probe");
     let worker = ["--worker", probe.to_str().expect("UTF-8")];
     let mut convention = Convention::of(&brief, 3, &worker);

@@ -21,7 +21,6 @@ mod figures;
 #[expect(dead_code, reason = "the other test targets use the rest")]
 mod harness;
 mod joining;
-mod levels;
 mod live;
 mod membership;
 mod moves;

@@ -7,7 +7,6 @@ use crate::states::{Condition, ReplicaReport, StateCopies};
 use odeon_protocol::{
     Boot, ConventionId, Direct, NodeId, Serial, Time,
     control::{Policy, WireCodec},
-    level::FIRST_LEVEL,
 };
 use std::sync::Arc;
 
@@ -42,7 +41,7 @@ pub(crate) fn joiner(number: u64) -> Joiner {
         boot: boot(1),
         role: Role::Voter,
         witness: false,
-        level: FIRST_LEVEL,
+        level: 1,
     }
 }
 

@@ -198,8 +198,6 @@ async fn talk(client: &AgentClient, mut command: Command, json: bool) -> Command
         Command::Undeploy { name, discard_unsaved } => deploy::undeploy(client, name, discard_unsaved, json).await,
         Command::Leave { force, discard_unsaved } => membership::leave(client, force, discard_unsaved, json).await,
         Command::Health => membership::health(client, json).await,
-        #[cfg(feature = "next-level")]
-        Command::Note { text } => membership::note(client, text, json).await,
         Command::Agent(_)
         | Command::Dev(_)
         | Command::Demo(_)

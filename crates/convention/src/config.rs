@@ -32,8 +32,6 @@ pub struct ConventionConfig {
     pub token_out: Vec<(String, PathBuf)>,
     /// Whether the host votes but runs no actors.
     pub witness: bool,
-    /// The feature level that the agent announces.
-    pub feature_level: u16,
 }
 
 /// An address to bind, and whether it was requested explicitly.

@@ -197,13 +197,6 @@ pub enum BootEnd {
     VoterIsOldCopy,
     /// It has committed entries that a quorum of the voters has lost.
     Forked,
-    /// The agent is too old for the commands that the log may contain.
-    Outdated {
-        /// The agent's feature level.
-        has: u16,
-        /// The name directory's feature level.
-        needs: u16,
-    },
     /// An essential part of the agent has failed. The agent's log has the details.
     Failed,
 }

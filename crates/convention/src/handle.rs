@@ -30,7 +30,6 @@ use odeon_cluster::{
 use odeon_protocol::{
     Boot, ConventionId, NodeId, Reason,
     control::Refusal,
-    level::LINK_CALLS_LEVEL,
     peer::{PeerReply, PeerRequest},
 };
 use odeon_sys::medium::Medium;
@@ -195,14 +194,6 @@ impl ConventionHandle {
         self.shared.group.as_ref().map(|group| group.log.write_times().sustained(super::now())).unwrap_or_default()
     }
 
-    /// Returns whether commands of this feature level can be logged, according to the local view.
-    pub fn supports(&self, level: u16) -> bool {
-        self.directory(Directory::level) >= level || {
-            let voters = self.voters();
-            self.directory(|directory| directory.all_understand(level, &voters).is_ok())
-        }
-    }
-
     /// Subscribes to the version of the local view of the name directory.
     #[must_use]
     pub fn changes(&self) -> watch::Receiver<u64> {
@@ -351,9 +342,9 @@ impl ConventionHandle {
         self.shared.peers.call(node, request, within).await
     }
 
-    /// Returns the incarnation of another host if it accepts requests over the data link.
+    /// Returns the incarnation of another host if it is alive.
     pub fn link_peer(&self, node: NodeId) -> Option<Boot> {
-        let accepts = |member: &&Member| node != self.me() && !member.dead && member.level >= LINK_CALLS_LEVEL;
+        let accepts = |member: &&Member| node != self.me() && !member.dead;
         self.directory(|directory| Some(directory.member(node).filter(accepts)?.boot))
     }
 

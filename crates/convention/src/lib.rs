@@ -39,8 +39,6 @@ mod health;
 pub mod identity;
 mod log;
 mod membership;
-#[cfg(feature = "next-level")]
-mod note;
 pub mod offline;
 mod orders;
 mod peers;

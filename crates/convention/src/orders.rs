@@ -1,11 +1,10 @@
-//! Sends orders to the controllers of other hosts. Their reports are JSON, so that agents of different releases understand each other.
+//! Sends orders to the controllers of other hosts. Their reports are JSON.
 
 use crate::ConventionHandle;
 use odeon_cluster::Liveness;
 use odeon_protocol::{
     NodeId, Reason,
     control::Refusal,
-    level::STATES_LEVEL,
     limits::{MOVE_WAIT, STOP_GRACE},
     peer::{HostOrder, PeerReply, PeerRequest},
 };
@@ -27,15 +26,8 @@ impl ConventionHandle {
     /// Sends an order to a host, and returns its report.
     ///
     /// # Errors
-    /// Fails if the host is unreachable, is too old for orders, or refuses this one.
+    /// Fails if the host is unreachable, or refuses the order.
     pub async fn order(&self, node: NodeId, order: HostOrder) -> Result<Value, Refusal> {
-        let member = self.directory(|directory| directory.member(node).cloned());
-        if let Some(old) = member.filter(|member| member.level < STATES_LEVEL) {
-            return Err(Refusal::new(
-                Reason::Unsupported,
-                format!("the agent of {} is too old to move actors. Upgrade Odeon on that host", old.name),
-            ));
-        }
         let within = if matches!(order, HostOrder::Move { .. }) { ONE_MOVE + CALL_WAIT } else { CALL_WAIT };
         match self.call(node, PeerRequest::Order(order), within).await? {
             PeerReply::Report(json) => {
@@ -46,12 +38,10 @@ impl ConventionHandle {
         }
     }
 
-    /// Sends an order to every host that is up and has this feature level. Returns the reports in the order of the hosts' names.
-    pub async fn order_all(&self, order: HostOrder, level: u16) -> Vec<Value> {
+    /// Sends an order to every host that is up. Returns the reports in the order of the hosts' names.
+    pub async fn order_all(&self, order: HostOrder) -> Vec<Value> {
         let mut hosts = self.hosts();
-        let has_level =
-            |node| self.directory(|directory| directory.member(node).is_some_and(|member| member.level >= level));
-        hosts.retain(|host| host.liveness != Liveness::Down && has_level(host.node));
+        hosts.retain(|host| host.liveness != Liveness::Down);
         hosts.sort_by(|one, other| one.name.cmp(&other.name));
         // Operators read reports during incidents, so a report does not wait long for a host that is probably dead.
         let is_report = matches!(order, HostOrder::DeploymentReport);

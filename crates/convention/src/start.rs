@@ -365,7 +365,6 @@ pub(super) async fn build(
         identity,
         advertise: config.advertise,
         witness: config.witness,
-        feature_level: config.feature_level,
         proposals,
         peers: peers.clone(),
         seen: GossipView::new(me, boot),

@@ -22,7 +22,7 @@ use odeon_cluster::{
     directory::{Answer, Command, Convention, Directory, Joiner, Role, Secret, Standing},
     voters::size,
 };
-use odeon_protocol::{NodeId, erase::CollectTree};
+use odeon_protocol::{NodeId, erase::CollectTree, migrate::LAST_LEVEL};
 use odeon_sys::task::{boxed, run_blocking};
 use odeon_transport::quic::ConnectionPurpose;
 use openraft::{RaftMetrics, rt::WatchReceiver};
@@ -331,7 +331,7 @@ fn founder(shared: &ConventionCore) -> Joiner {
         boot: shared.boot,
         role: Role::Voter,
         witness: shared.witness,
-        level: shared.feature_level,
+        level: LAST_LEVEL,
     }
 }
 

@@ -6,8 +6,6 @@ use crate::{
     storage::{EntryMark, SnapshotMeta, TypeConfig, Vote},
 };
 use odeon_cluster::directory::{Delta, History};
-#[cfg(feature = "next-level")]
-use odeon_protocol::level::{added, is_default};
 use odeon_protocol::{
     Boot, NodeId,
     peer::{PeerReply, PeerRequest},
@@ -153,14 +151,8 @@ pub(crate) enum ConventionReply {
 #[derive(Debug, Serialize, Deserialize)]
 pub(crate) struct About {
     pub(crate) version: String,
-    /// The highest feature level that the agent supports.
-    pub(crate) feature_level: u16,
     /// Microseconds since 1970.
     pub(crate) wall: u64,
-    /// The version of the agent's local view, or 0 if it does not report it.
-    #[cfg(feature = "next-level")]
-    #[serde(skip_serializing_if = "is_default", deserialize_with = "added")]
-    pub(crate) copy: u64,
 }
 
 impl ConventionReply {
@@ -204,39 +196,4 @@ pub(crate) struct Comparison {
     pub(crate) committed: Option<EntryMark>,
     /// Its history with the asker's watermark, which is still there when the entries have been purged.
     pub(crate) history: History,
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use odeon_protocol::{control::encode, level::decode_known};
-
-    #[test]
-    fn variants_keep_their_numbers() {
-        let requests = [Request::WhoLeads, Request::Stand, Request::About, Request::DialBack];
-        assert_eq!(requests.map(|request| encode(&request)), [[5], [8], [9], [10]]);
-        let about = About {
-            version: "1".into(),
-            feature_level: 2,
-            wall: 3,
-            #[cfg(feature = "next-level")]
-            copy: 0,
-        };
-        assert_eq!(encode(&ConventionReply::About(about)), [10, 1, b'1', 2, 3]);
-        assert_eq!(encode(&ConventionReply::DialledBack { address: "a".into(), outcome: Ok(()) }), [11, 1, b'a', 0]);
-        assert_eq!(encode(&ConventionReply::Refused("r".into())), [9, 1, b'r']);
-    }
-
-    /// An agent of the next feature level sends more fields, and one of the previous level sends fewer.
-    #[test]
-    fn the_about_reply_of_another_feature_level_is_decoded() {
-        let short = [10, 1, b'1', 1, 3];
-        for encoded in [&short[..], &[10, 1, b'1', 1, 3, 7]] {
-            let Ok(ConventionReply::About(about)) = decode_known(encoded) else { panic!("{encoded:?} must decode") };
-            assert_eq!((about.version.as_str(), about.feature_level, about.wall), ("1", 1, 3));
-            #[cfg(feature = "next-level")]
-            assert_eq!(about.copy, if encoded == short { 0 } else { 7 });
-        }
-        assert!(decode_known::<ConventionReply>(&short[..4]).is_err());
-    }
 }

@@ -5,7 +5,6 @@ pub use odeon_convention::Bind;
 use odeon_convention::ConventionConfig;
 use odeon_protocol::{
     control::Value,
-    level::FEATURE_LEVEL,
     limits::{
         CAPABILITIES_MAX, CAPABILITY_KEY_BYTES_MAX, CAPABILITY_VALUE_BYTES_MAX, HOST_NAME_BYTES_MAX, SEEDS_MAX,
         WORKERS_MAX,
@@ -102,9 +101,6 @@ pub struct AgentConfig {
     pub trace_sample: f64,
     /// The lines that `odeon logs` shows for this host. The program that embeds the agent fills it.
     pub recent_log: crate::observe::RecentLog,
-    /// The feature level that the agent announces. Only tests change it. See [`FEATURE_LEVEL`].
-    #[doc(hidden)]
-    pub feature_level: u16,
 }
 
 /// When and where a host writes backups.
@@ -203,7 +199,6 @@ impl AgentConfig {
             otlp_endpoint: None,
             trace_sample: 0.01,
             recent_log: crate::observe::RecentLog::default(),
-            feature_level: FEATURE_LEVEL,
         }
     }
 
@@ -223,7 +218,6 @@ impl AgentConfig {
             expect: self.expect,
             token_out: self.token_out.clone(),
             witness: self.witness,
-            feature_level: self.feature_level,
         }
     }
 

@@ -37,17 +37,6 @@ pub enum AgentEnd {
          it and let it join with an empty data directory"
     )]
     Forked,
-    /// The cluster uses a higher feature level than this agent supports.
-    #[error(
-        "this Odeon build has feature level {has}, but the cluster requires level {needs}. Install a build with level \
-         {needs} or later on this host, and restart the agent"
-    )]
-    Outdated {
-        /// This agent's feature level.
-        has: u16,
-        /// The lowest feature level that the cluster admits.
-        needs: u16,
-    },
     /// The cluster declared this incarnation of the agent dead. The agent can be restarted immediately.
     #[error("the cluster declared this agent dead because it was unreachable for too long. Restart the agent")]
     BootOver,

@@ -14,15 +14,12 @@ use odeon_convention::ConventionHandle;
 use odeon_protocol::{
     Address, NodeId, Reason, Serial, WorkerId,
     activity::{Discard, WorkerQuery},
-    api::DrainReport,
     control::Refusal,
-    level::QUERIES_LEVEL,
     operator::OperatorCommand as Command,
     peer::HostOrder,
     state::UnsavedStates,
 };
 use odeon_sys::task::boxed;
-use serde::Deserialize;
 use serde_json::json;
 use std::{collections::BTreeMap, time::Duration};
 use tokio::time::timeout;
@@ -105,25 +102,7 @@ impl PlannedStop {
 
     async fn ask(self, convention: ConventionHandle, node: NodeId) -> Option<Vec<UnsavedStates>> {
         let query = HostOrder::Query(json!(HostQuery::Stop(self.clone())).to_string());
-        if convention.directory(|directory| directory.member(node).is_some_and(|member| member.level >= QUERIES_LEVEL))
-            && let Ok(answer) = convention.order(node, query).await
-        {
-            return serde_json::from_value(answer).ok();
-        }
-        // An agent of an earlier release reports only the types of its unsaved actors.
-        let report = DrainReport::deserialize(convention.order(node, HostOrder::DrainReport).await.ok()?).ok()?;
-        let is_stopped = |of: &UnsavedStates| convention.directory(|directory| self.includes(directory, &of.type_name));
-        Some(report.unsaved.into_iter().filter(is_stopped).collect())
-    }
-
-    fn includes(&self, directory: &Directory, type_name: &str) -> bool {
-        match &self.scope {
-            StopScope::Actor(name) => directory.name(name).is_some_and(|of| *of.declaration.type_name == *type_name),
-            StopScope::Deployment(name, _) => directory.owner_of(type_name) == Some(name),
-            // Its type is unknown here, and most such actors are not durable.
-            StopScope::Instance(_) => false,
-            StopScope::Worker(_) | StopScope::Host(_) => true,
-        }
+        serde_json::from_value(convention.order(node, query).await.ok()?).ok()
     }
 }
 

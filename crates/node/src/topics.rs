@@ -8,7 +8,6 @@ use odeon_convention::ConventionHandle;
 use odeon_protocol::{
     NodeId, Reason, WorkerId,
     control::{FromAgent, Refusal},
-    level::LIVE_LEVEL,
     limits::{SUBSCRIBE_WAIT, TOPICS_MAX},
     peer::{PeerReply, PeerRequest},
     topic::{TopicChanges, check_topic},
@@ -88,7 +87,7 @@ impl HostTopics {
         }
         let me = self.convention.me();
         state.announcer.set_peers(&self.convention.directory(|directory| {
-            let peers = directory.hosts().filter(|host| host.node != me && !host.dead && host.level >= LIVE_LEVEL);
+            let peers = directory.hosts().filter(|host| host.node != me && !host.dead);
             peers.map(|host| (host.node, host.boot)).collect()
         }));
         for (node, changes) in state.announcer.requests(self.convention.boot()) {

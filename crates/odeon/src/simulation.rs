@@ -21,7 +21,7 @@ use odeon_protocol::{
 };
 use odeon_transport::{frame_io::Inlet, socket::Socket};
 use parking_lot::Mutex;
-use std::sync::{Arc, atomic::Ordering};
+use std::sync::Arc;
 
 /// A worker process that a simulator drives step by step.
 #[derive(Debug)]

@@ -51,8 +51,6 @@ impl Access {
             Command::Rows { .. } | Command::Pages { .. } | Command::OpenCut | Command::CloseCut { .. } => Self::Admin,
             Command::CheckImport(_) => Self::Admin,
             Command::BeginImport(_) | Command::EndImport | Command::AdoptStore { .. } => Self::Admin,
-            #[cfg(feature = "next-level")]
-            Command::Note { .. } => Self::Admin,
             // A backup has the cluster's private key.
             Command::StreamBackup { .. } | Command::ReadBackup { .. } => Self::Backup,
             // These refer to the files or the machine of the caller.

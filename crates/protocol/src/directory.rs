@@ -13,12 +13,11 @@ use crate::{
     address::Direct,
     deployment::{DeployStep, DeploymentRecord},
     id::{Boot, ConventionId, NodeId},
-    level::{FIRST_LEVEL, REPLICAS_LEVEL, ROLLOUTS_LEVEL, STATES_LEVEL, TABLES_LEVEL, TIERS_LEVEL},
     replica::{ReplicaCommand, ReplicaRecord},
     rollout::{DeploymentHistory, RolloutStep},
     state::{StateCopies, StateDatabase},
 };
-pub use denied::{Behind, Denied};
+pub use denied::Denied;
 pub use names::{Declaration, NameRecord, NameState, Proven};
 use serde::{Deserialize, Serialize};
 use std::{fmt, num::ParseIntError, str::FromStr, sync::Arc};
@@ -56,7 +55,7 @@ pub enum Command {
         boot: Boot,
         /// The address that other agents dial from now on.
         address: String,
-        /// The feature level of its agent.
+        /// See [`migrate`](crate::migrate).
         level: u16,
         /// Whether it hosts no actors.
         witness: bool,
@@ -133,9 +132,7 @@ pub enum Command {
         /// The grant.
         epoch: u64,
     },
-    /// Allows commands of this level in the log. Every host understands them, and hosts that do not are no longer admitted.
-    ///
-    /// Only a leader proposes it, before the first such command.
+    /// It is only replayed. See [`migrate`](crate::migrate).
     RaiseLevel {
         /// The level.
         level: u16,
@@ -213,49 +210,9 @@ pub enum Command {
         /// The epoch of its last grant.
         epoch: u64,
     },
-    /// Stores a note in the directory, and replaces the previous one.
-    #[cfg(feature = "next-level")]
-    Note {
-        /// The line.
-        text: String,
-    },
 }
 
 impl Command {
-    /// Returns the feature level that introduced the command. A leader logs the command only if every host has that level.
-    #[must_use]
-    pub const fn level(&self) -> u16 {
-        match self {
-            Self::Found { .. }
-            | Self::Admit { .. }
-            | Self::BootStarted { .. }
-            | Self::Leave { .. }
-            | Self::Evict { .. }
-            | Self::CreateToken { .. }
-            | Self::RevokeToken { .. }
-            | Self::Claim(_)
-            | Self::Started { .. }
-            | Self::StartFailed { .. }
-            | Self::Released { .. }
-            | Self::LeaseLost { .. }
-            | Self::HostDead { .. }
-            | Self::GivenUp { .. }
-            | Self::RaiseLevel { .. }
-            | Self::Forget { .. } => FIRST_LEVEL,
-            Self::KeepStates { .. }
-            | Self::StatesFilled { .. }
-            | Self::KeepStatesIn { .. }
-            | Self::Deploy { .. }
-            | Self::HandOver { .. } => STATES_LEVEL,
-            Self::Replicas(ReplicaCommand::UseTables) => TABLES_LEVEL,
-            Self::Replicas(_) => REPLICAS_LEVEL,
-            Self::Rollout { .. } => ROLLOUTS_LEVEL,
-            Self::ClaimEpochs(_) | Self::Archive { .. } => TIERS_LEVEL,
-            #[cfg(feature = "next-level")]
-            Self::Note { .. } => crate::level::FEATURE_LEVEL,
-        }
-    }
-
     /// Returns whether the command depends on the leader's observations since its election. Such a command is never forwarded or proposed
     /// again by a later leader, because that leader may have renewed the lease that this one saw expire.
     #[must_use]
@@ -373,7 +330,7 @@ pub struct Joiner {
     pub role: Role,
     /// Whether it votes but hosts no actors.
     pub witness: bool,
-    /// The feature level of its agent.
+    /// See [`migrate`](crate::migrate).
     pub level: u16,
 }
 
@@ -400,7 +357,7 @@ pub struct Member {
     pub generation: u64,
     /// Whether it is still a member.
     pub standing: Standing,
-    /// The feature level of that incarnation.
+    /// See [`migrate`](crate::migrate).
     pub level: u16,
 }
 
@@ -579,7 +536,7 @@ pub enum Change {
     Token(Token),
     /// A token is gone.
     TokenGone(TokenId),
-    /// Commands of that feature level may follow.
+    /// See [`migrate`](crate::migrate).
     LevelRaised(u16),
     /// The hosts that store the states of durable actors have changed, or are about to.
     StatesMoved(StateCopies),
@@ -595,9 +552,6 @@ pub enum Change {
     History(String, Option<Arc<DeploymentHistory>>),
     /// The first actor was archived. From now on, a name without a record may still have an actor.
     ArchiveOpened,
-    /// The note has changed.
-    #[cfg(feature = "next-level")]
-    Noted(String),
 }
 
 #[cfg(test)]

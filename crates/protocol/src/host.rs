@@ -1,9 +1,9 @@
 //! The description of a host that is sent to processes that watch hosts.
 
 use crate::{
+    appended::{added, is_default},
     control::Value,
     id::{Boot, NodeId},
-    level::{added, is_default},
 };
 use serde::{Deserialize, Serialize};
 

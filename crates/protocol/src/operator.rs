@@ -341,9 +341,6 @@ pub enum OperatorCommand {
         /// Include the states themselves, in hexadecimal.
         #[serde(default)]
         whole: bool,
-        /// Whether the caller also reads the rows of tables. Otherwise a whole state with a table is refused.
-        #[serde(default)]
-        reads_tables: bool,
     },
     /// A [`Page`](crate::api::Page) of [`TableRow`](crate::api::TableRow)s. Its `next` is its last key as JSON.
     #[serde(rename = "state rows")]
@@ -398,12 +395,6 @@ pub enum OperatorCommand {
         /// The host.
         #[serde(default)]
         host: Option<String>,
-    },
-    /// Store a note in the directory, or show it.
-    #[cfg(feature = "next-level")]
-    Note {
-        /// The note.
-        text: Option<String>,
     },
 }
 

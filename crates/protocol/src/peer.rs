@@ -133,7 +133,7 @@ pub enum PeerRequest {
     Build(BuildId, u64),
     /// A request to the host's replica of the state store. Answered by [`PeerReply::Replica`].
     Replica(ReplicaRequest),
-    /// The topics of the sending host have changed. It needs [`LIVE_LEVEL`](crate::level::LIVE_LEVEL).
+    /// The topics of the sending host have changed.
     Topics(TopicChanges),
     /// Like [`Self::Troupe`], for a program that addresses the members itself. It needs the same level.
     TroupeMembers(Direct),
@@ -221,9 +221,9 @@ pub enum HostOrder {
     },
     /// Report the progress of each deployment on the host.
     DeploymentReport,
-    /// List how the current version of this deployment has failed there. It needs [`ROLLOUTS_LEVEL`](crate::level::ROLLOUTS_LEVEL).
+    /// List how the current version of this deployment has failed there.
     Failures(String),
-    /// List the serials of the deactivated actors. This and the following orders need [`TIERS_LEVEL`](crate::level::TIERS_LEVEL).
+    /// List the serials of the deactivated actors.
     ListDeactivated,
     /// Release this name if its actor is deactivated, and answer afterwards.
     ReleaseDeactivated(Arc<str>),
@@ -232,10 +232,9 @@ pub enum HostOrder {
         /// Whether to begin these moves, even if the host does not rebalance automatically.
         begins: bool,
     },
-    /// Answer a part of an operator's question, which is given as JSON. It needs [`QUERIES_LEVEL`](crate::level::QUERIES_LEVEL).
+    /// Answer a part of an operator's question, which is given as JSON.
     Query(String),
-    /// Record these events `changes_lost`, each with its subject and its detail, because their host is stopping. It needs
-    /// [`PULSES_LEVEL`](crate::level::PULSES_LEVEL).
+    /// Record these events `changes_lost`, each with its subject and its detail, because their host is stopping.
     RecordLosses(Vec<(String, String)>),
 }
 

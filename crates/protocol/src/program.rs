@@ -3,9 +3,9 @@
 //! The agent needs both before it admits the worker. They travel in [`Extension::Program`].
 
 use crate::{
+    appended::decode_known,
     control::DecodeError,
     frame::{Extension, Frame},
-    level::decode_known,
     limits::PROCESSES_MAX,
 };
 use serde::{Deserialize, Serialize};

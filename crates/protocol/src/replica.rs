@@ -1,7 +1,6 @@
 //! The replicas of the built-in state store: their record in the directory, the commands that change it, and their reports.
 //!
-//! [`StateCopies`](crate::state::StateCopies) lists the hosts. Everything here was added with
-//! [`REPLICAS_LEVEL`](crate::level::REPLICAS_LEVEL).
+//! [`StateCopies`](crate::state::StateCopies) lists the hosts.
 
 use crate::{
     directory::Declaration,
@@ -108,7 +107,7 @@ pub enum ReplicaCommand {
     },
     /// Lets durable actors start again after a recovery without the states.
     EndImport,
-    /// Precedes the first page of a table. It only raises the level, because older agents would take pages for actors.
+    /// Precedes the first page of a table. The leader looks for unused pages only after it.
     UseTables,
     /// Makes lookups of names without a record search the store, because an import has stored an actor without one.
     OpenArchive,

@@ -1,4 +1,4 @@
-//! The terms, the plan and the history of rollouts. The commands were added with [`ROLLOUTS_LEVEL`](crate::level::ROLLOUTS_LEVEL).
+//! The terms, the plan and the history of rollouts.
 
 use crate::{
     deployment::{RolloutRecord, WorkerVersion},

@@ -49,8 +49,7 @@ impl ReplicaCut {
 
     async fn try_to_take(convention: &ConventionHandle, view: &ReplicaView) -> Result<Self, StoreError> {
         let (number, needed) = (view.copies.number, sources_needed(view.copies.now.len()));
-        let mut members = view.copies.now.clone();
-        members.retain(|node| observe::is_upgraded(convention, *node));
+        let members = view.copies.now.clone();
         let mut reports = observe::reports_until(convention, &members, |_| false).await;
         if reports.values().filter(|report| observe::is_source(report, number)).count() >= needed {
             reports.retain(|_, report| observe::is_source(report, number));

@@ -6,7 +6,7 @@ use odeon_cluster::{
     states::{Candidate, ReplicaCommand, ReplicaPlanner, purge},
 };
 use odeon_convention::ConventionHandle;
-use odeon_protocol::{NodeId, level::REPLICAS_LEVEL};
+use odeon_protocol::NodeId;
 use odeon_sys::clock::{now, unix_now};
 use std::{collections::BTreeSet, time::Duration};
 use tokio::time::{Instant, sleep, timeout};
@@ -55,12 +55,6 @@ async fn plan(
     planner: &mut ReplicaPlanner,
     voters: &BTreeSet<NodeId>,
 ) -> Option<Command> {
-    let is_upgraded = |directory: &Directory| {
-        directory.level() >= REPLICAS_LEVEL || directory.all_understand(REPLICAS_LEVEL, voters).is_ok()
-    };
-    if !convention.directory(is_upgraded) {
-        return convention.directory(|directory| directory.move_states(voters));
-    }
     let (view, hosts): (_, Vec<NodeId>) = convention.directory(|directory| {
         let hosts = directory.hosts().filter(|host| host.role == Role::Voter && !directory.is_retiring(host.node));
         (directory.replicas(), hosts.map(|host| host.node).collect())

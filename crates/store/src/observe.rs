@@ -2,13 +2,12 @@
 
 use odeon_cluster::{
     Liveness,
-    states::{Condition, ReplicaReply, ReplicaReport, ReplicaRequest, ReplicaView, StateAnswers, StoreHealth},
+    states::{Condition, ReplicaReply, ReplicaReport, ReplicaRequest, ReplicaView, StoreHealth},
 };
 use odeon_convention::ConventionHandle;
 use odeon_protocol::{
     NodeId,
     api::{ReplicaStatus, StoreStatus},
-    level::REPLICAS_LEVEL,
     peer::{PeerReply, PeerRequest},
 };
 use odeon_sys::task::boxed;
@@ -24,26 +23,12 @@ pub(crate) const fn is_source(report: &ReplicaReport, number: u64) -> bool {
     report.number == number && report.condition.is_intact()
 }
 
-pub(crate) fn is_upgraded(convention: &ConventionHandle, node: NodeId) -> bool {
-    convention.directory(|directory| directory.member(node).is_some_and(|member| member.level >= REPLICAS_LEVEL))
-}
-
 /// Returns a replica's report, or `None` if it does not answer in time.
 pub(crate) async fn report_of(convention: &ConventionHandle, node: NodeId) -> Option<ReplicaReport> {
     let is_down = node != convention.me() && matches!(convention.liveness(node), Liveness::Suspect | Liveness::Down);
     let within = if is_down { REPORT_TIMEOUT_IF_DOWN } else { REPORT_TIMEOUT };
-    // An agent of the previous release reports only whether it is complete, in its reply to an empty batch.
-    let number = convention.directory(|directory| directory.state_copies().number);
-    let request = match is_upgraded(convention, node) {
-        true => PeerRequest::Replica(ReplicaRequest::Report),
-        false => PeerRequest::States { number, requests: Vec::new() },
-    };
-    match convention.call(node, request, within).await.ok()? {
+    match convention.call(node, PeerRequest::Replica(ReplicaRequest::Report), within).await.ok()? {
         PeerReply::Replica(ReplicaReply::Report(report)) => Some(report),
-        PeerReply::States(StateAnswers::Replies { is_whole, .. }) => {
-            let condition = if is_whole { Condition::Complete } else { Condition::Lost };
-            Some(ReplicaReport { number, condition, ..ReplicaReport::default() })
-        }
         _ => Some(ReplicaReport::default()),
     }
 }

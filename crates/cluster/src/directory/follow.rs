@@ -80,8 +80,6 @@ impl Directory {
             Change::Replicas(record) => self.state.replicas.clone_from(record),
             Change::ArchiveOpened => self.state.has_archive = true,
             Change::EpochRaised(epoch) => self.state.epoch = self.state.epoch.max(*epoch),
-            #[cfg(feature = "next-level")]
-            Change::Noted(text) => self.state.note.clone_from(text),
             // An unknown change would not have been decoded. No change is made until every agent supports it.
             _ => {}
         }

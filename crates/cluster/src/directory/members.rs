@@ -47,7 +47,7 @@ impl Directory {
         if let Some(member) = known.filter(|member| member.standing == Standing::Evicted) {
             return Err(evicted(member));
         }
-        self.check_level(&joiner.name, joiner.level)?;
+        self.check_level(joiner.level)?;
         match known {
             Some(member) if member.standing == Standing::In => self.admit_again(member, joiner),
             former => self.admit_by_token(former, token, joiner, now),
@@ -97,7 +97,7 @@ impl Directory {
             Standing::Left => return Err(Denied::NotMember(node)),
             Standing::Evicted => return Err(evicted(member)),
         }
-        self.check_level(&member.name, start.level)?;
+        self.check_level(start.level)?;
         let changes = self.new_boot(member, start)?;
         let generation = changed_member(&changes).unwrap_or(member).generation;
         Ok(Decision { answer: Answer::Booted { generation }, changes })

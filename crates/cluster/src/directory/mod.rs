@@ -11,7 +11,6 @@
 //! - A name has a holder exactly while it is starting or live. The holder's boot (agent incarnation) was the newest of its member at the
 //!   time of the grant.
 //! - A retried claim is granted at most once.
-//! - No command above the directory's feature level is logged, and no live member is below that level (see `levels`).
 //! - Secrets never appear in a [`Delta`].
 //!
 //! A clone shares its names with the original until they change. Cloning therefore takes constant time, even with a million names.
@@ -20,11 +19,9 @@ mod archive;
 mod deployments;
 mod follow;
 mod history;
-mod levels;
 mod members;
+mod migrate;
 mod names;
-#[cfg(feature = "next-level")]
-mod note;
 mod parts;
 mod recovery;
 mod replicas;
@@ -46,13 +43,11 @@ pub use recovery::DirectoryRecovery;
 
 use imbl::{OrdMap, OrdSet};
 use members::MemberStart;
-#[cfg(feature = "next-level")]
-use odeon_protocol::level::{added, is_default};
 use odeon_protocol::{
     Boot, NodeId,
     api::PinnedNames,
+    appended::added as read_added,
     deployment::DeploymentRecord,
-    level::added as read_added,
     limits::DRAIN_NAMES_SHOWN,
     replica::ReplicaRecord,
     rollout::DeploymentHistory,
@@ -76,7 +71,7 @@ pub struct Directory {
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 struct DirectoryState {
-    /// This field comes first, so that every build can find it.
+    /// See `migrate`.
     level: u16,
     version: u64,
     epoch: u64,
@@ -100,9 +95,6 @@ struct DirectoryState {
     /// Whether any actor has ever been archived.
     #[serde(deserialize_with = "read_added")]
     has_archive: bool,
-    #[cfg(feature = "next-level")]
-    #[serde(skip_serializing_if = "is_default", deserialize_with = "added")]
-    note: String,
 }
 
 /// Deserializes the names one by one, because imbl would preallocate as many entries as the input claims to have.
@@ -195,8 +187,6 @@ impl Directory {
             Command::Rollout { name, attempt, step } => self.change_rollout(name, *attempt, step),
             Command::StatesFilled { node, number } => self.states_filled(*node, *number),
             Command::Replicas(command) => self.change_replicas(command),
-            #[cfg(feature = "next-level")]
-            Command::Note { text } => self.take_note(text),
             _ => Ok(Decision::unchanged(Answer::Done)),
         };
         decided.unwrap_or_else(Decision::from)

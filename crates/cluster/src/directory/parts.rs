@@ -7,8 +7,8 @@
 use super::{Change, Directory, DirectoryState, NameRecord};
 use imbl::OrdMap;
 use odeon_protocol::{
+    appended::decode_known,
     control::{DecodeError, encode},
-    level::decode_known,
 };
 use std::{iter, ops::Bound, sync::Arc};
 

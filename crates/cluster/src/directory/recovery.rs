@@ -5,7 +5,7 @@
 //! hosts are evicted, so that the new group never accepts one of them as a member.
 
 use super::{Denied, Directory, Joiner, Member, NameRecord, NameState, Role, Standing, members, replicas};
-use odeon_protocol::{NodeId, level::REPLICAS_LEVEL};
+use odeon_protocol::NodeId;
 use std::{collections::BTreeSet, sync::Arc};
 
 /// The increase that does not rely on a clock. It is more than a group ever issues.
@@ -82,7 +82,8 @@ impl Directory {
             replicas::adopt(&mut view, recovery.keeper.node, recovery.raise(number), recovery.raise(generation));
             // The keeper ends this wait by itself if it has a replica that was complete.
             view.record.awaits_import = true;
-            (state.states, state.replicas, state.level) = (view.copies, view.record, state.level.max(REPLICAS_LEVEL));
+            state.states = view.copies;
+            state.replicas = view.record;
         }
         let mut directory = Self::from(state);
         directory.keep(&recovery.keeper)?;
@@ -92,7 +93,6 @@ impl Directory {
     /// Makes the keeper a current member with the voter role.
     fn keep(&mut self, keeper: &Joiner) -> Result<(), Denied> {
         let node = keeper.node;
-        self.check_level(&keeper.name, keeper.level)?;
         match self.state.members.get_mut(&node) {
             Some(member) if member.key_hash != keeper.key_hash => return Err(Denied::KeyDiffers(node)),
             Some(member) if member.standing == Standing::In => {

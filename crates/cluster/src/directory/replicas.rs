@@ -73,7 +73,7 @@ impl Directory {
                 return self.reserve_epoch(name, declaration.as_ref());
             }
             ReplicaCommand::EndImport => view.record.awaits_import = false,
-            ReplicaCommand::UseTables => {}
+            ReplicaCommand::UseTables => return Ok(self.use_tables()),
             ReplicaCommand::OpenArchive => return Ok(Decision::done(vec![Change::ArchiveOpened])),
         }
         // A former replica keeps its watermark as long as its host can return, because `History` compares it.

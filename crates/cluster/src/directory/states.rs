@@ -3,7 +3,7 @@
 //! The older commands are still used until every host has been upgraded, and they remain in old logs. Under them, a move finishes when
 //! every member of the new set has reported.
 
-use super::{Change, Command, Decision, Denied, Directory, Role, Standing, names::check_size};
+use super::{Change, Decision, Denied, Directory, Role, Standing, names::check_size};
 use odeon_protocol::{
     NodeId,
     limits::DIAL_BYTES_MAX,
@@ -35,16 +35,6 @@ impl Directory {
             _ => adopts,
         };
         Ok(Decision::done(changes.then(|| Change::StateDatabase(database.cloned())).into_iter().collect()))
-    }
-
-    /// Returns the command that moves the states to the voters, or `None` if they are there already or the store is not in use.
-    #[must_use]
-    pub fn move_states(&self, voters: &BTreeSet<NodeId>) -> Option<Command> {
-        let copies = &self.state.states;
-        let sought = if copies.next.is_empty() { &copies.now } else { &copies.next };
-        let is_wanted = copies.number != 0 && !voters.is_empty() && voters.len() <= COPIES_MAX;
-        let on: Vec<NodeId> = voters.iter().copied().collect();
-        (is_wanted && *sought != on).then_some(Command::KeepStates { number: copies.number, on })
     }
 
     pub(super) fn keep_states(&self, number: u64, on: &[NodeId]) -> Result<Decision, Denied> {
@@ -102,6 +92,7 @@ mod tests {
     use super::*;
     use crate::{
         directory::Answer,
+        directory::Command,
         testing::{four_voters, node},
     };
 
@@ -111,7 +102,11 @@ mod tests {
 
     /// Acts as the leader of these voters. Returns whether a command was needed.
     fn lead(directory: &mut Directory, voters: &BTreeSet<NodeId>) -> bool {
-        let command = directory.move_states(voters);
+        let copies = directory.state_copies();
+        let sought = if copies.next.is_empty() { &copies.now } else { &copies.next };
+        let on = Vec::from_iter(voters.iter().copied());
+        let command =
+            (copies.number != 0 && *sought != on).then_some(Command::KeepStates { number: copies.number, on });
         command.map(|command| assert_eq!(directory.apply(&command).answer, Answer::Done)).is_some()
     }
 

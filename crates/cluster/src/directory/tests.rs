@@ -528,9 +528,6 @@ fn check_invariants(directory: &Directory) {
             assert!(!member.dead, "a name is held by a dead boot");
         }
     }
-    for host in directory.hosts().filter(|host| !host.dead) {
-        assert!(host.level >= directory.level(), "{host:?} belongs and lives, and does not understand the log");
-    }
     let rebuilt = Directory::from(directory.state.clone());
     assert_eq!(directory.held, rebuilt.held, "the index follows from the records");
     assert_eq!(directory.unplaced, rebuilt.unplaced);

@@ -228,7 +228,6 @@ fn failure_of_end(why: &AgentEnd) -> CommandFailure {
         // A restart would fail again, or would displace the other agent.
         AgentEnd::NotMember
         | AgentEnd::Superseded
-        | AgentEnd::Outdated { .. }
         | AgentEnd::Replaced
         | AgentEnd::OldCopy
         | AgentEnd::Forked

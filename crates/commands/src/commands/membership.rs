@@ -109,14 +109,6 @@ pub(crate) async fn log_level(client: &AgentClient, level: Option<String>, as_js
     Ok(())
 }
 
-/// Stores a note in the name directory, or prints the stored note.
-#[cfg(feature = "next-level")]
-pub(crate) async fn note(client: &AgentClient, text: Option<String>, as_json: bool) -> CommandOutcome {
-    let (reply, json) = client.call_with_json(request::Note { text }).await?;
-    print_done(&json, as_json, &reply.note);
-    Ok(())
-}
-
 /// Succeeds if the agent is ready.
 pub(crate) async fn health(client: &AgentClient, as_json: bool) -> CommandOutcome {
     let health: Health = client.call(request::Health).await?;

@@ -103,7 +103,7 @@ pub(super) async fn each(
 ) -> CommandOutcome {
     let mut after = None;
     loop {
-        let page: StoredStates = client.call(request::States { after, whole, reads_tables: true }).await?;
+        let page: StoredStates = client.call(request::States { after, whole }).await?;
         page.states.into_iter().try_for_each(&mut take)?;
         after = page.next;
         if after.is_none() {

@@ -53,14 +53,8 @@ const PERMIT_HOLD: Duration = Duration::from_secs(1);
 const TEXT_MAX: usize = 300;
 
 /// Returns this agent's version, feature level and time of day.
-pub(crate) fn about(shared: &ConventionCore) -> About {
-    About {
-        version: env!("CARGO_PKG_VERSION").into(),
-        feature_level: shared.feature_level,
-        wall: micros(wall()),
-        #[cfg(feature = "next-level")]
-        copy: shared.copies.version(),
-    }
+pub(crate) fn about() -> About {
+    About { version: env!("CARGO_PKG_VERSION").into(), wall: micros(wall()) }
 }
 
 /// Tests whether `asker` is reachable at its advertised address.
@@ -130,7 +124,6 @@ pub(crate) async fn examine(shared: &Arc<ConventionCore>) -> DoctorFacts {
     DoctorFacts {
         host: shared.data.host().to_owned(),
         version: env!("CARGO_PKG_VERSION").into(),
-        feature_level: shared.feature_level,
         leader,
         listens_on: shared.peers.listens_on().to_string(),
         address: address_of(shared, shared.me).unwrap_or_else(|| shared.own_address()),
@@ -182,7 +175,6 @@ async fn ask(shared: &ConventionCore, host: &HostStatus) -> HostReport {
         asked: true,
         silence,
         version: about.as_ref().map(|about| shortened(&about.version)),
-        feature_level: about.map(|about| about.feature_level),
         clock,
         ..local_report(shared, host)
     }

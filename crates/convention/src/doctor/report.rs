@@ -16,8 +16,6 @@ pub struct DoctorFacts {
     pub host: String,
     /// Its agent's version.
     pub version: String,
-    /// The feature level of its agent, which determines the commands of the name directory that it supports.
-    pub feature_level: u16,
     /// The name of the leader.
     pub leader: Option<String>,
     /// The UDP address that its agent listens on.
@@ -73,8 +71,6 @@ pub struct HostReport {
     pub silence: Option<Silence>,
     /// Its agent's version, or `None` if it did not report one.
     pub version: Option<String>,
-    /// See [`DoctorFacts::feature_level`].
-    pub feature_level: Option<u16>,
     /// Its clock.
     pub clock: Option<ClockReport>,
 }

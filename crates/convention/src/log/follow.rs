@@ -15,7 +15,7 @@ use crate::{
     wire::{FollowStep, Request},
 };
 use odeon_cluster::directory::Draft;
-use odeon_protocol::{NodeId, control::encode, level::decode_known};
+use odeon_protocol::{NodeId, appended::decode_known, control::encode};
 use odeon_transport::quic::{Publisher, Subscription};
 use std::{io, mem, sync::Arc, time::Duration};
 use tokio::time::{Instant, sleep, timeout};

@@ -7,8 +7,6 @@
 //! - **P-4.** A leader appends only after a quorum has just confirmed it. Otherwise an entry of a partitioned leader could be applied after
 //!   the partition heals, long after its proposer received an error. For names, the confirmation from the last heartbeat is enough, because
 //!   thousands are granted per second and late grants are handled.
-//! - **P-5.** Commands above the name directory's feature level form batches of their own, and are appended only after the directory
-//!   has raised its level. They are never sent to a leader that could not decode them.
 
 use crate::{
     error::ProposeError,
@@ -22,12 +20,11 @@ use crate::{
     wire::ConventionReply,
 };
 use odeon_cluster::{
-    directory::{Answer, Command, Denied, Directory, NameRecord},
+    directory::{Answer, Command, NameRecord},
     lease::TIMING,
 };
 use odeon_protocol::{
     NodeId,
-    level::FIRST_LEVEL,
     limits::{BATCH_MAX, LOG_BYTES},
     peer::{PeerReply, PeerRequest},
 };
@@ -56,7 +53,7 @@ pub(crate) async fn run(shared: Arc<ConventionCore>, mut queue: mpsc::Receiver<P
             }
             gathered.extend(taken.drain(..));
         }
-        let mut batch = next_batch(&mut gathered, shared.copies.read(Directory::level));
+        let mut batch = next_batch(&mut gathered);
         let Some(until) = batch.iter().map(|proposal| proposal.until).max() else { continue };
         let commands = Arc::new(batch.iter().map(|proposal| proposal.command.clone()).collect());
         match decide(&shared, commands, until).await {
@@ -71,13 +68,11 @@ pub(crate) async fn run(shared: Arc<ConventionCore>, mut queue: mpsc::Receiver<P
 }
 
 /// Takes as many proposals as fit into one message.
-fn next_batch(gathered: &mut VecDeque<Proposal>, directory_level: u16) -> Vec<Proposal> {
-    let needs = |proposal: &Proposal| proposal.command.level().max(directory_level);
+fn next_batch(gathered: &mut VecDeque<Proposal>) -> Vec<Proposal> {
     let (mut batch, mut bytes) = (Vec::new(), 0);
     while let Some(proposal) = gathered.pop_front() {
         bytes += bytes_of(&proposal.command);
-        let first = batch.first().map(needs);
-        if first.is_some_and(|level| bytes > LOG_BYTES || level != needs(&proposal)) {
+        if bytes > LOG_BYTES && !batch.is_empty() {
             gathered.push_front(proposal);
             break;
         }
@@ -118,9 +113,6 @@ async fn decide(
         let until = if is_slow && has_slow_disk(shared) { until + PROPOSE_WAIT } else { until };
         let attempt = (Instant::now() + if is_slow { SLOW_ATTEMPT_TIMEOUT } else { ATTEMPT_TIMEOUT }).min(until);
         let leader = shared.leadership.leader();
-        if let Err(denied) = leader_understands(shared, leader, level_of(&commands)) {
-            return Ok(vec![Answer::Denied(denied); commands.len()]);
-        }
         let outcome = match &shared.group {
             Some(group) if leader.is_none_or(|leader| leader == shared.me) => {
                 log(shared, group, with_own_address(shared, &commands), attempt).await
@@ -144,20 +136,6 @@ async fn decide(
     }
 }
 
-fn level_of(commands: &[Command]) -> u16 {
-    commands.iter().map(Command::level).max().unwrap_or(FIRST_LEVEL)
-}
-
-/// Refuses commands above the leader's feature level here, because the leader could not even decode them to explain its refusal.
-fn leader_understands(shared: &ConventionCore, leader: Option<NodeId>, level: u16) -> Result<(), Denied> {
-    let Some(leader) = leader.filter(|_| level > FIRST_LEVEL) else { return Ok(()) };
-    let voters = shared.leadership.voters();
-    shared.copies.read(|directory| match directory.member(leader) {
-        Some(member) if member.level < level => directory.all_understand(level, &voters),
-        _ => Ok(()),
-    })
-}
-
 /// Appends another agent's proposal, if this agent is the leader.
 pub(crate) async fn log_here(
     shared: &ConventionCore,
@@ -168,7 +146,7 @@ pub(crate) async fn log_here(
     log(shared, group, Arc::new(commands), Instant::now() + attempt).await
 }
 
-/// Appends a batch, after raising the feature level if necessary. If this agent is not the leader, returns the likely leader.
+/// Appends a batch. If this agent is not the leader, returns the likely leader.
 async fn log(
     shared: &ConventionCore,
     group: &RaftGroup,
@@ -177,15 +155,6 @@ async fn log(
 ) -> Result<Vec<Answer>, Option<NodeId>> {
     if !(commands.iter().all(is_name_command) && shared.leadership.is_confirmed_within(TIMING.heartbeat)) {
         timeout_at(until, shared.leadership.confirm()).await.unwrap_or(Err(None))?;
-    }
-    let level = level_of(&commands);
-    let is_above = level > group.machine.read().directory.level();
-    if is_above {
-        let voters = group.voters().into_iter().collect();
-        let answers = write(shared, group, Arc::new(vec![Command::RaiseLevel { level, voters }]), until).await?;
-        if let Some(Answer::Denied(denied)) = answers.into_iter().next() {
-            return Ok(vec![Answer::Denied(denied); commands.len()]);
-        }
     }
     write(shared, group, commands, until).await
 }
@@ -263,28 +232,5 @@ pub(crate) async fn read_name(shared: &ConventionCore, name: &str) -> Result<Nam
             return Err(ProposeError::NoQuorum);
         }
         sleep(RETRY_DELAY).await;
-    }
-}
-
-#[cfg(test)]
-#[cfg(feature = "next-level")]
-mod tests {
-    use super::*;
-    use crate::shared::proposals::Proposals;
-    use odeon_protocol::level::FEATURE_LEVEL;
-
-    /// A command that has to wait for hosts to upgrade must not block other commands.
-    #[tokio::test]
-    async fn a_batch_has_a_single_feature_level() {
-        let ((proposals, mut queue), mut gathered) = (Proposals::new(), VecDeque::new());
-        let (old, new) = (Command::Leave { node: NodeId(1) }, Command::Note { text: "n".to_owned() });
-        for command in [&old, &old, &new, &old] {
-            proposals.submit(command.clone(), drop);
-            gathered.push_back(queue.try_recv().unwrap());
-        }
-        let batches = std::iter::from_fn(|| {
-            Some(next_batch(&mut gathered, FEATURE_LEVEL - 1).len()).filter(|length| *length > 0)
-        });
-        assert_eq!(batches.collect::<Vec<_>>(), [2, 1, 1]);
     }
 }

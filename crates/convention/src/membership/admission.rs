@@ -163,7 +163,6 @@ pub(crate) fn grant(shared: &ConventionCore, directory: &Directory, key: &Public
         hosts: hosts
             .map(|host| JoinHost { node: host.node, name: host.name.clone(), address: host.address.clone() })
             .collect(),
-        details: Vec::new(),
     })
 }
 

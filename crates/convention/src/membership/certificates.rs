@@ -89,8 +89,9 @@ async fn renew(shared: &ConventionCore, join_addresses: &[String]) -> Result<Vec
     let belonging = shared.data.belonging().ok_or("this host does not belong to a cluster")?;
     let mut ways: Vec<String> = join_addresses.to_vec();
     ways.extend(belonging.peers.iter().map(|peer| peer.address.clone()));
-    let own_facts = (&*shared.advertised_address(), shared.feature_level, shared.witness);
-    let joined = joining::return_by_key(&shared.data, key, &belonging, &ways, own_facts).await;
+    let joined =
+        joining::return_by_key(&shared.data, key, &belonging, &ways, &shared.advertised_address(), shared.witness)
+            .await;
     let joined = joined.map_err(|error| {
         if let Some(over) = boot_end_of(&error) {
             shared.over.send_replace(Some(over));

@@ -6,7 +6,7 @@ use crate::{
     files::text_of,
     identity::{Belonging, DataDir, KnownPeer, WAITS},
 };
-use odeon_protocol::{Backoff, directory::Role, level::JoinDetails};
+use odeon_protocol::{Backoff, directory::Role};
 use odeon_transport::{
     join::{Credentials, JoinAsk, JoinError, JoinToken, Joined, join},
     tls::{Certificate, NodeKey},
@@ -87,7 +87,6 @@ pub(crate) fn request<'a>(
         address: config.advertise.clone().unwrap_or_else(|| config.listen.address.to_string()),
         boot: data.boot(),
         witness: config.witness,
-        details: JoinDetails { level: config.feature_level }.write(),
         within: ATTEMPT_TIMEOUT,
     }
 }
@@ -156,7 +155,8 @@ pub(crate) async fn return_by_key(
     key: &NodeKey,
     belonging: &Belonging,
     join_addresses: &[String],
-    (address, level, witness): (&str, u16, bool),
+    address: &str,
+    witness: bool,
 ) -> Result<Joined, JoinError> {
     let pins: Vec<_> =
         belonging.roots.iter().map(|root| odeon_transport::tls::Pin::of(&Certificate::from(root.clone()))).collect();
@@ -168,7 +168,6 @@ pub(crate) async fn return_by_key(
         address: address.to_owned(),
         boot: data.boot(),
         witness,
-        details: JoinDetails { level }.write(),
         within: ATTEMPT_TIMEOUT,
     };
     try_addresses(join_addresses, ask, &mut JoinWaits::default()).await
@@ -300,7 +299,6 @@ mod tests {
             expect: None,
             token_out: Vec::new(),
             witness: true,
-            feature_level: odeon_protocol::level::FEATURE_LEVEL,
         };
         let entered = timeout(ATTEMPT_TIMEOUT, enter(&config, &data, &key)).await;
         let refused = entered.expect("no address is asked").unwrap_err().to_string();

@@ -26,7 +26,6 @@ pub(crate) async fn register_incarnation(shared: &ConventionCore) -> Option<u64>
                 tracing::error!(%denied, "the cluster rejected this agent");
                 shared.over.send_replace(Some(match denied {
                     Denied::BootOver { .. } => BootEnd::BootOver,
-                    Denied::Outdated { has, needs, .. } => BootEnd::Outdated { has, needs },
                     _ => BootEnd::NotMember,
                 }));
                 return None;

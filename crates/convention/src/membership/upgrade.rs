@@ -116,9 +116,11 @@ async fn is_known_by_key(
     addresses: &[String],
 ) -> bool {
     let address = config.advertise.clone().unwrap_or_else(|| config.listen.address.to_string());
-    let facts = (&*address, config.feature_level, config.witness);
-    let answer =
-        timeout(RETURN_TIMEOUT, joining::return_by_key(data, identity.key(), belonging, addresses, facts)).await;
+    let answer = timeout(
+        RETURN_TIMEOUT,
+        joining::return_by_key(data, identity.key(), belonging, addresses, &address, config.witness),
+    )
+    .await;
     matches!(answer, Ok(Ok(_) | Err(JoinError::Refused { refused: Refused::Denied(_), .. })))
 }
 

@@ -11,9 +11,9 @@
 use bytes::Bytes;
 use odeon_protocol::{
     Boot, Direct, NodeId, Reason,
+    appended::decode_known,
     control::{Refusal, encode},
     frame::{Class, Frame, Header, Kind, flags, kind_of},
-    level::decode_known,
     limits::{LARGE_FRAME_BYTES, LINK_CALLS_MAX},
     peer::{PeerReply, PeerRequest},
     state::StateRequest,

@@ -11,7 +11,6 @@ use crate::{
 };
 use odeon_protocol::{
     NodeId,
-    level::PULSES_LEVEL,
     planted::{self, Fault},
 };
 use odeon_sys::{clock::now, task::boxed};
@@ -53,8 +52,7 @@ pub(super) async fn confirm(group: &RaftGroup) -> bool {
 }
 
 async fn send(group: RaftGroup, voter: NodeId, vote: Vote, acceptances: mpsc::Sender<NodeId>) {
-    let understands = group.machine.read().directory.member(voter).is_some_and(|member| member.level >= PULSES_LEVEL);
-    let Some(peers) = group.peers.upgrade().filter(|_| understands) else { return };
+    let Some(peers) = group.peers.upgrade() else { return };
     let Ok(ConventionReply::Pulse(latency)) = peers.ask_connected(voter, &Request::Pulse(vote), ANSWER_WAIT).await
     else {
         return;

@@ -15,7 +15,6 @@ use crate::{
     raft::pulse,
     shared::{ConventionCore, lineage, relay},
     storage::RaftSnapshot,
-    storage::level_of,
     wire::{ConventionReply, Request},
 };
 use odeon_cluster::{
@@ -78,7 +77,7 @@ impl Home for Server {
                 Box::pin(async { ConventionReply::Refused("only voters may send this request".into()) })
             }
             Request::Snapshot { transfer, number, part, end } => {
-                let taken = self.take_part(&shared, (transfer, number), &part, end.is_some());
+                let taken = self.take_part(transfer, number, &part, end.is_some());
                 Box::pin(async move {
                     match (taken, end) {
                         (Ok(Some(snapshot)), Some(end)) => {
@@ -166,18 +165,7 @@ impl Home for Server {
 
 impl Server {
     /// Accepts the next part of a snapshot, and returns the name directory after the last part. Part 0 starts a new transfer.
-    fn take_part(
-        &self,
-        shared: &ConventionCore,
-        (transfer, number): (u64, u32),
-        part: &[u8],
-        last: bool,
-    ) -> Result<Option<Directory>, String> {
-        // The snapshot might decode although this build would ignore some of its data. This agent's registration is about to be refused
-        // with an explanation.
-        if number == 0 && level_of(part).is_some_and(|level| level > shared.feature_level) {
-            return Err("the snapshot requires a later feature level".into());
-        }
+    fn take_part(&self, transfer: u64, number: u32, part: &[u8], last: bool) -> Result<Option<Directory>, String> {
         let mut arriving = self.arriving.lock();
         if number == 0 {
             *arriving = Arriving { transfer, ..Arriving::default() };
@@ -213,7 +201,7 @@ async fn answer(shared: &Arc<ConventionCore>, from: NodeId, address: SocketAddr,
         Request::WhoLeads => ConventionReply::Leader(shared.leadership.known()),
         Request::Certify(request) => certify(shared, from, &request),
         Request::Stand => stand(shared),
-        Request::About => ConventionReply::About(doctor::about(shared)),
+        Request::About => ConventionReply::About(doctor::about()),
         Request::DialBack => doctor::dial_back(shared, from).await,
         Request::HandOn(request) | Request::OnBehalf { request, .. } if !relay::may_go_round(&request) => {
             ConventionReply::Refused("this request cannot be relayed to the leader".into())
@@ -461,8 +449,6 @@ fn may_propose(from: NodeId, command: &Command) -> bool {
         Command::Deploy { step: DeployStep::Checked(node, _) | DeployStep::Done(node), .. } => *node == from,
         Command::Deploy { .. } | Command::Rollout { .. } | Command::KeepStatesIn { .. } => true,
         Command::StatesFilled { node, .. } => *node == from,
-        #[cfg(feature = "next-level")]
-        Command::Note { .. } => true,
         _ => false,
     }
 }

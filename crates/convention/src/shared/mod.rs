@@ -21,7 +21,7 @@ use crate::{
     },
 };
 use odeon_cluster::directory::{Command, Role};
-use odeon_protocol::{Boot, ConventionId, NodeId, Time};
+use odeon_protocol::{Boot, ConventionId, NodeId, Time, migrate::LAST_LEVEL};
 use odeon_sys::medium::Medium;
 use odeon_transport::tls::Identity;
 use seed_checks::SeedChecks;
@@ -56,8 +56,6 @@ pub(crate) struct ConventionCore {
     /// The address that other agents should dial.
     pub(crate) advertise: Option<String>,
     pub(crate) witness: bool,
-    /// The highest feature level that this agent supports.
-    pub(crate) feature_level: u16,
     pub(crate) proposals: Proposals,
     pub(crate) peers: Arc<PeerConnections>,
     pub(crate) seen: GossipView,
@@ -141,7 +139,7 @@ impl ConventionCore {
 
     /// Returns the command that registers this incarnation.
     pub(crate) fn start_at(&self, address: String) -> Command {
-        let (node, boot, level, witness) = (self.me, self.boot, self.feature_level, self.witness);
+        let (node, boot, level, witness) = (self.me, self.boot, LAST_LEVEL, self.witness);
         Command::BootStarted { node, boot, address, level, witness }
     }
 

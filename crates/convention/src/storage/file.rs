@@ -11,15 +11,13 @@
 //!   snapshot never replaces a newer one.
 
 use super::{
-    CommandBatch, LogEntry, LogId, SnapshotMeta, Vote,
+    LogEntry, LogId, SnapshotMeta, Vote,
     pending::WriteGroup,
     writer::{SnapshotPart, Write},
 };
 use crate::identity::REPAIR;
-use odeon_cluster::directory::{Command, Directory, Draft};
-use odeon_protocol::level::{FEATURE_LEVEL, FIRST_LEVEL, decode_known};
+use odeon_cluster::directory::{Directory, Draft};
 use odeon_sys::medium::Medium;
-use openraft::EntryPayload;
 use redb::{
     Database, ReadOnlyTable, ReadableDatabase, ReadableTable, Table, TableDefinition, TableError, WriteTransaction,
 };
@@ -111,20 +109,6 @@ pub enum OpenError {
         /// The total number of parts.
         parts: u32,
     },
-    /// The file may contain data of a later feature level.
-    #[error(
-        "the name directory file {} may contain data of feature level {needs}, but this Odeon release supports only \
-         level {has}. Start a release with feature level {needs} or later",
-        path.display()
-    )]
-    Later {
-        /// The file.
-        path: PathBuf,
-        /// This build's level.
-        has: u16,
-        /// The directory's level.
-        needs: u16,
-    },
     /// A record cannot be decoded.
     #[error(
         "cannot decode {what} in the name directory file {} ({why}). Another Odeon release wrote the file. Start the \
@@ -148,7 +132,7 @@ impl OpenError {
         match self {
             Self::File { source, .. } => is_corruption(source),
             Self::Gap { .. } | Self::Part { .. } => true,
-            Self::Later { .. } | Self::Content { .. } => false,
+            Self::Content { .. } => false,
         }
     }
 }
@@ -236,7 +220,7 @@ fn put_part(
     let mut parts = transaction.open_table(PARTS)?;
     parts.insert((part.of, part.number), part.content.encode().as_slice())?;
     let Some(about) = &part.ends else { return Ok(()) };
-    let kept = meta.get(SNAPSHOT)?.and_then(|kept| decode_known::<(SnapshotMeta, u32)>(kept.value()).ok());
+    let kept = meta.get(SNAPSHOT)?.and_then(|kept| postcard::from_bytes::<(SnapshotMeta, u32)>(kept.value()).ok());
     let newest = kept.map_or(0, |(kept, _)| index_of(&kept)).max(part.of);
     if newest == part.of {
         meta.insert(SNAPSHOT, encode(&(about, part.number + 1))?.as_slice())?;
@@ -282,12 +266,7 @@ pub(super) fn read_all(database: &Database, path: &Path) -> Result<FoundFile, Op
     let mut entries = Vec::new();
     for row in log.iter().map_err(|error| file(error.into()))? {
         let (_, bytes) = row.map_err(|error| file(error.into()))?;
-        let entry =
-            decode(bytes.value(), "a log entry", path).map_err(|error| match needs(&entries, snapshot.as_ref()) {
-                needs if needs > FEATURE_LEVEL => OpenError::Later { path: path.to_owned(), has: FEATURE_LEVEL, needs },
-                _ => error,
-            })?;
-        entries.push(entry);
+        entries.push(decode(bytes.value(), "a log entry", path)?);
     }
     Ok(FoundFile {
         vote: record(VOTE)?.map(|bytes| decode(bytes.value(), VOTE, path)).transpose()?,
@@ -314,10 +293,6 @@ fn read_snapshot(
             .get((index_of(&about), number))
             .map_err(|error| OpenError::File { path: path.to_owned(), source: error.into() })?
             .ok_or_else(|| OpenError::Part { path: path.to_owned(), number, parts })?;
-        // A later build's snapshot may decode without an error, although this build would ignore some of its data.
-        if let Some(needs) = level_of(part.value()).filter(|needs| number == 0 && *needs > FEATURE_LEVEL) {
-            return Err(OpenError::Later { path: path.to_owned(), has: FEATURE_LEVEL, needs });
-        }
         draft.take(part.value()).map_err(|error| OpenError::Content {
             path: path.to_owned(),
             what: "the snapshot",
@@ -326,24 +301,6 @@ fn read_snapshot(
     }
     let directory = draft.finish().ok_or_else(|| OpenError::Part { path: path.to_owned(), number: 0, parts })?;
     Ok((about, directory))
-}
-
-/// Returns a snapshot's feature level. Every release stores it at the start of the first part.
-pub(crate) fn level_of(first_part: &[u8]) -> Option<u16> {
-    decode_known(first_part).ok()
-}
-
-/// Returns the highest feature level that commands after these entries may have.
-fn needs(entries: &[LogEntry], snapshot: Option<&Snapshot>) -> u16 {
-    let raised = entries.iter().flat_map(|entry| match &entry.payload {
-        EntryPayload::Normal(CommandBatch(commands)) => &commands[..],
-        _ => &[],
-    });
-    let raised = raised.filter_map(|command| match command {
-        Command::RaiseLevel { level, .. } => Some(*level),
-        _ => None,
-    });
-    raised.chain(snapshot.map(|(_, directory)| directory.level())).max().unwrap_or(FIRST_LEVEL)
 }
 
 fn decode<T: DeserializeOwned>(bytes: &[u8], what: &'static str, path: &Path) -> Result<T, OpenError> {

@@ -16,7 +16,6 @@ mod writer;
 
 pub(crate) use committed::EntryMark;
 pub use file::OpenError;
-pub(crate) use file::level_of;
 pub(crate) use log::{RaftLog, open};
 pub(crate) use machine::{SharedMachine, announce};
 pub(crate) use odeon_sys::medium::Medium;

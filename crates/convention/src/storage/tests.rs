@@ -5,8 +5,8 @@ use odeon_cluster::directory::{Claim, Convention, Joiner, RequestId, Role, Secre
 use odeon_protocol::{
     Boot, ConventionId, Direct, NodeId,
     control::{Policy, WireCodec},
-    level::FEATURE_LEVEL,
     limits::LOG_BYTES,
+    migrate::LAST_LEVEL,
 };
 use odeon_sys::medium::SimulatedDisk;
 use openraft::{
@@ -50,7 +50,7 @@ fn founding() -> Command {
         boot: Boot(1),
         role: Role::Voter,
         witness: false,
-        level: FEATURE_LEVEL,
+        level: LAST_LEVEL,
     };
     let convention = Convention { id: ConventionId(1), ca_cert: vec![1] };
     Command::Found { convention, ca_key: Secret(b"hush".to_vec()), founder }
@@ -187,12 +187,10 @@ async fn count_refused_corruptions(path: &Path, whole: &VoterFile) -> u32 {
     refusals
 }
 
-/// Creates the file of a build of the next feature level: the level is raised, followed by an entry that this build cannot decode.
-async fn later_build_file(dir: &Path, raised: bool) -> std::path::PathBuf {
+/// Creates a file with an entry that cannot be decoded.
+async fn file_with_unknown_entry(dir: &Path) -> std::path::PathBuf {
     let (mut log, _) = open_in(dir);
-    let raise = Command::RaiseLevel { level: FEATURE_LEVEL + 1, voters: Vec::new() };
-    let commands = if raised { vec![raise] } else { Vec::new() };
-    log.blocking_append([entry(0, vec![founding()]), entry(1, commands)]).await.unwrap();
+    log.blocking_append([entry(0, vec![founding()]), entry(1, Vec::new())]).await.unwrap();
     log.close().await;
     let path = dir.join("directory.redb");
     let database = redb::Database::open(&path).unwrap();
@@ -207,36 +205,10 @@ fn refused(path: &Path) -> String {
 }
 
 #[tokio::test]
-async fn a_log_that_a_later_build_wrote_is_refused_with_its_level() {
-    let dirs = [tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap()];
-    let error_text = refused(&later_build_file(dirs[0].path(), true).await);
-    assert!(
-        error_text.contains(&format!("Start a release with feature level {} or later", FEATURE_LEVEL + 1)),
-        "{error_text}"
-    );
-    let error_text = refused(&later_build_file(dirs[1].path(), false).await);
-    assert!(error_text.contains("cannot decode a log entry"), "{error_text}");
-}
-
-#[tokio::test]
-async fn a_snapshot_of_a_higher_level_is_refused_although_it_decodes() {
+async fn a_log_with_an_unknown_entry_is_refused() {
     let dir = tempfile::tempdir().unwrap();
-    let Command::Found { convention, ca_key, founder } = founding() else { unreachable!() };
-    let founder = Joiner { level: FEATURE_LEVEL + 1, ..founder };
-    let mut directory = odeon_cluster::Directory::default();
-    directory.apply(&Command::Found { convention, ca_key, founder });
-    directory.apply(&Command::RaiseLevel { level: FEATURE_LEVEL + 1, voters: Vec::new() });
-    let path = dir.path().join("directory.redb");
-    Beginning { directory, voter: NodeId(1), term: 1, index: 1, recovery: 0 }
-        .write(&Medium::File(path.clone()))
-        .unwrap();
-    let kept = VoterFile::read(&Medium::File(path.to_owned()));
-    assert!(matches!(kept, Err(OpenError::Later { .. })), "{kept:?}");
-    let error_text = refused(&path);
-    assert!(
-        error_text.contains(&format!("supports only level {FEATURE_LEVEL}. Start a release with feature level")),
-        "{error_text}"
-    );
+    let error_text = refused(&file_with_unknown_entry(dir.path()).await);
+    assert!(error_text.contains("cannot decode a log entry"), "{error_text}");
 }
 
 /// Creates a file whose log has entries that are not known to be committed.

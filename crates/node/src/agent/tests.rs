@@ -95,7 +95,6 @@ async fn an_agent_that_is_rejected_while_it_starts_exits() {
         (BootEnd::NotMember, AgentEnd::NotMember),
         (BootEnd::OldCopy, AgentEnd::OldCopy),
         (BootEnd::Forked, AgentEnd::Forked),
-        (BootEnd::Outdated { has: 1, needs: 2 }, AgentEnd::Outdated { has: 1, needs: 2 }),
         (BootEnd::Failed, AgentEnd::Failed),
     ] {
         let (config, _dir) = settings();

@@ -218,8 +218,8 @@ impl Controller {
             }
             OperatorCommand::ReadBackup { stream } => self.answer(reply, service.backup_streams.read(stream)),
             OperatorCommand::Progress => reply(Ok(json!(service.operations.list()))),
-            OperatorCommand::States { after, whole, reads_tables } => {
-                self.answer(reply, async move { states.list(after, whole, reads_tables).await })
+            OperatorCommand::States { after, whole } => {
+                self.answer(reply, async move { states.list(after, whole).await })
             }
             OperatorCommand::Pages { request, cut } => self.answer(reply, service.pages(request, cut)),
             OperatorCommand::Rows { name, table, after, limit } => {
@@ -245,8 +245,6 @@ impl Controller {
             }
             OperatorCommand::ImportState(imported) => self.import_state(imported, reply),
             OperatorCommand::EndImport => self.answer(reply, async move { states.end_import().await }),
-            #[cfg(feature = "next-level")]
-            OperatorCommand::Note { text } => self.answer(reply, service.note(text)),
         }
     }
 }

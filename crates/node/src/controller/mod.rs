@@ -272,7 +272,6 @@ impl Controller {
             Some(BootEnd::OldCopy) => Err(AgentEnd::OldCopy),
             Some(BootEnd::VoterIsOldCopy) => Err(AgentEnd::VoterIsOldCopy),
             Some(BootEnd::Forked) => Err(AgentEnd::Forked),
-            Some(BootEnd::Outdated { has, needs }) => Err(AgentEnd::Outdated { has, needs }),
             Some(_) if self.leaving.is_none() => Err(AgentEnd::NotMember),
             _ => Ok(()),
         };

@@ -13,7 +13,6 @@ use odeon_convention::{CallError, ConventionHandle, ProposeError};
 use odeon_protocol::{
     Address, Direct, NodeId, Reason, Serial, WorkerId,
     control::{FromAgent, Placed, Refusal},
-    level::TIERS_LEVEL,
     limits::EPOCHS_PER_GRANT,
     peer::{PeerReply, PeerRequest},
     planted::{self, Fault},
@@ -231,8 +230,7 @@ impl Controller {
             return self.on_name(NameEvent::Claimed { bid, seat, answer: Err(Refusal::new(Reason::WorkerLost, why)) });
         };
         // The grant reserves epochs for reactivations.
-        let may_deactivate =
-            self.processes.may_deactivate(worker, &bid.declaration) && self.parts.convention.supports(TIERS_LEVEL);
+        let may_deactivate = self.processes.may_deactivate(worker, &bid.declaration);
         let spare_epochs = if may_deactivate { EPOCHS_PER_GRANT - 1 } else { 0 };
         let (seat, convention) = (WorkerPlace { worker, serial, spare_epochs }, self.parts.convention.clone());
         let generation = convention.lease().borrow().generation;
@@ -259,11 +257,7 @@ impl Controller {
                 let is_void = lease.generation != generation || lease.lost;
                 let answer = if is_void { Ok(Answer::Denied(Denied::LeaseOver { node, generation })) } else { answer };
                 controller.parts.metrics.names_granted.add(u64::from(matches!(answer, Ok(Answer::Granted { .. }))));
-                let answer = answer.map_err(|error| match error {
-                    // An older host has just joined. A fenced claim is repeated shortly, and then reserves no epochs.
-                    ProposeError::Denied(Denied::HostsBehind { .. }) => Refusal::new(Reason::Fenced, error.to_string()),
-                    error => error.into(),
-                });
+                let answer = answer.map_err(Refusal::from);
                 controller.on_name(NameEvent::Claimed { bid, seat, answer });
                 // If the name was granted, the process has been told to start the actor, so later messages arrive after that order.
                 controller.parts.router.release(serial);

@@ -26,7 +26,7 @@ impl Controller {
             return reply(Err(Refusal::new(Reason::Protocol, why)));
         }
         let observer = self.reporter.observer();
-        let is_page = query.limit.is_some_and(|limit| limit <= PAGE_ENTRIES_MAX) && observer.all_hosts_answer();
+        let is_page = query.limit.is_some_and(|limit| limit <= PAGE_ENTRIES_MAX);
         match list {
             ListKind::Hosts => reply(Ok(json!(
                 query.select(self.reporter.host_rows(OwnHost::new(&self.processes, self.capabilities.effective())))

@@ -5,7 +5,6 @@ use odeon_convention::ConventionHandle;
 use odeon_protocol::{
     NodeId, WorkerId,
     control::FromAgent,
-    level::STATES_LEVEL,
     limits::{SHAPE_BYTES_MAX, SHAPES_KEPT_BYTES},
     peer::{PeerReply, PeerRequest},
     shape::NamedShape,
@@ -72,9 +71,8 @@ impl Controller {
 }
 
 async fn fetch(convention: ConventionHandle, fingerprint: u64, sender: NodeId) -> Option<Vec<u8>> {
-    let hosts: Vec<NodeId> = convention.directory(|directory| {
-        directory.hosts().filter(|host| !host.dead && host.level >= STATES_LEVEL).map(|host| host.node).collect()
-    });
+    let hosts: Vec<NodeId> =
+        convention.directory(|directory| directory.hosts().filter(|host| !host.dead).map(|host| host.node).collect());
     let mut asked = JoinSet::new();
     for host in hosts {
         let convention = convention.clone();

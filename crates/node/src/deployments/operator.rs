@@ -17,7 +17,6 @@ use odeon_protocol::{
     control::Refusal,
     deployment::{DeployRequest, DeployStep, RolloutRecord},
     erase::CollectTree,
-    level::{BUNDLES_LEVEL, ROLLOUTS_LEVEL},
     rollout::{RolloutStep, RolloutTerms},
     state::unhex,
 };
@@ -43,14 +42,6 @@ impl Operator {
             |directory: &Directory| directory.member(self.convention.me()).is_some_and(|me| me.role == Role::Voter);
         let text = "only a host that joined with a voter token may deploy. Run the command on such a host";
         if self.convention.directory(is_voter) { Ok(()) } else { Err(Refusal::new(Reason::NoHost, text)) }
-    }
-
-    /// Returns whether every host understands [`Command::Rollout`].
-    fn is_upgraded(&self) -> bool {
-        let voters = self.convention.voters().into_iter().collect();
-        self.convention.directory(|directory| {
-            directory.level() >= ROLLOUTS_LEVEL || directory.all_understand(ROLLOUTS_LEVEL, &voters).is_ok()
-        })
     }
 
     pub(crate) async fn upload(self, upload: Option<u32>, bytes: String) -> Result<UploadReply, Refusal> {
@@ -82,11 +73,6 @@ impl Operator {
     ) -> Result<(Target, Option<String>), Refusal> {
         let Some(upload) = options.upload else { return Ok((version.map_or(Target::Previous, Target::Version), None)) };
         let (build, platform) = self.builds.keep(upload).await?;
-        if platform.python.is_some() {
-            // Earlier agents refuse to store a bundle, and any host with a voter token has to.
-            let voters = self.convention.voters().into_iter().collect();
-            self.convention.directory(|directory| directory.all_understand(BUNDLES_LEVEL, &voters))?;
-        }
         let current =
             self.convention.directory(|directory| directory.deployments().get(&options.name)?.current.clone());
         let requires = options.requires.take().unwrap_or_else(|| current.unwrap_or_default().settings.requires.clone());
@@ -115,7 +101,7 @@ impl Operator {
                     let record = &directory.deployments()[name];
                     let running = record.rollout.clone().unwrap_or_default();
                     let warnings = self.abort_warnings(&options, attempt).await;
-                    let is_reverted = options.dry_run || self.abort(name, attempt, &running, &request.by).await?;
+                    let is_reverted = options.dry_run || self.abort(name, attempt, &request.by).await?;
                     has_aborted = true;
                     // `--force` replaces a rollback that is running, for example while that checks the states.
                     let is_replaced =
@@ -222,11 +208,7 @@ impl Operator {
         rollout: Box<RolloutRecord>,
         terms: RolloutTerms,
     ) -> Result<(), Refusal> {
-        // With a flag that earlier agents would ignore, the directory refuses the command and names their hosts.
-        let command = match self.is_upgraded() || terms.force || terms.allow_data_loss {
-            true => Command::Rollout { name: name.to_owned(), attempt, step: RolloutStep::Begin(rollout, terms) },
-            false => Command::Deploy { name: name.to_owned(), attempt, step: DeployStep::Begin(rollout) },
-        };
+        let command = Command::Rollout { name: name.to_owned(), attempt, step: RolloutStep::Begin(rollout, terms) };
         self.commit(command, |directory| {
             directory.deployments().get(name).is_some_and(|record| record.attempts >= attempt)
         })
@@ -234,18 +216,11 @@ impl Operator {
     }
 
     /// Aborts a rollout. Returns whether that has reverted every host, so that no further rollout is needed.
-    async fn abort(&self, name: &str, attempt: u64, running: &RolloutRecord, by: &str) -> Result<bool, Refusal> {
+    async fn abort(&self, name: &str, attempt: u64, by: &str) -> Result<bool, Refusal> {
         let before = self
             .convention
             .directory(|directory| directory.deployments().get(name).and_then(|record| record.current.clone()));
-        let command = match self.is_upgraded() || running.no_way_back {
-            true => Command::Rollout { name: name.to_owned(), attempt, step: RolloutStep::Abort(by.to_owned()) },
-            false => Command::Deploy {
-                name: name.to_owned(),
-                attempt,
-                step: DeployStep::Failed(format!("the rollout was aborted by {by}")),
-            },
-        };
+        let command = Command::Rollout { name: name.to_owned(), attempt, step: RolloutStep::Abort(by.to_owned()) };
         let has_ended = |directory: &Directory| {
             directory.deployments().get(name).is_none_or(|record| record.attempts > attempt || record.rollout.is_none())
         };

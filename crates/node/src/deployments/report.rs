@@ -9,7 +9,6 @@ use odeon_protocol::{
     deployment::{DeploymentRecord, RolloutStage},
     directory::Standing,
     erase::CollectTree,
-    level::STATES_LEVEL,
     peer::HostOrder,
     rollout::{HistoryEntry, PlanItem, RolloutOutcome},
 };
@@ -44,7 +43,7 @@ pub(crate) fn host_entry(host: &str, status: HostStatus, is_rolling_out: bool) -
 pub(crate) async fn list(convention: ConventionHandle) -> Result<Vec<Deployment>, Refusal> {
     // The directory is read first, so that the hosts' plans are at least as new as the stages in it.
     let directory = convention.directory(Directory::without_secrets);
-    let reports = convention.order_all(HostOrder::DeploymentReport, STATES_LEVEL).await;
+    let reports = convention.order_all(HostOrder::DeploymentReport).await;
     let entry = |(name, record): (&String, &std::sync::Arc<DeploymentRecord>)| {
         let stopped =
             directory.history_of(name).into_iter().flat_map(|history| &history.stopped).flat_map(|(_, hosts)| hosts);

@@ -1,15 +1,14 @@
 //! Collects the answers of all hosts, and combines them.
 
-use super::{Answers, HostQuery, Observer, activity::HostStats, events, journal, stats};
+use super::{Answers, HostQuery, Observer, events, journal, stats};
 use crate::host_query::{HostProblems, WakeErrors};
-use odeon_cluster::{Liveness, problems::host::stuck_handler, rollout::start::SchemaRecords};
+use odeon_cluster::{Liveness, rollout::start::SchemaRecords};
 use odeon_protocol::{
     Reason,
     activity::{ConvertedArgs, JsonArgs},
-    api::{ActorRow, Event, HostResources, ListQuery, Listed, LogLine, Page, Problem, RecentQuery, Stats, TypeDetail},
+    api::{ActorRow, Event, ListQuery, Listed, LogLine, Page, RecentQuery, Stats, TypeDetail},
     control::Refusal,
     erase::CollectTree,
-    level::PULSES_LEVEL,
 };
 use odeon_sys::clock::unix_millis;
 use serde::de::DeserializeOwned;
@@ -63,21 +62,9 @@ impl Observer {
         Ok(Page { missing, ..query.select(unique.into_values()) })
     }
 
-    /// Returns the problems of the other hosts. Those of an earlier release report only their stuck handlers.
+    /// Returns the problems of the other hosts.
     pub(crate) async fn problems(&self) -> Answers<HostProblems> {
-        let level = |node| self.convention.directory(|directory| directory.member(node).map(|member| member.level));
-        let is_other = |node| node != self.convention.me();
-        let (mut answers, earlier) = tokio::join!(
-            self.ask(&HostQuery::Problems, |node| is_other(node) && level(node) >= Some(PULSES_LEVEL)),
-            self.ask::<HostStats>(&HostQuery::Stats, |node| is_other(node) && level(node) < Some(PULSES_LEVEL)),
-        );
-        for (host, stats) in earlier.given {
-            let problems =
-                stats.stuck.iter().map(|of| Problem { host: host.clone(), ..stuck_handler(of, unix_millis()) });
-            let problems = problems.collect();
-            answers.given.push((host, HostProblems { problems, resources: HostResources::default() }));
-        }
-        answers
+        self.ask(&HostQuery::Problems, |node| node != self.convention.me()).await
     }
 
     /// Returns why the leader could not wake some actors.

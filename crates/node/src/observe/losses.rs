@@ -5,7 +5,6 @@ use odeon_cluster::Liveness;
 use odeon_convention::ConventionHandle;
 use odeon_protocol::{
     api::EventKind,
-    level::PULSES_LEVEL,
     limits::{PROBLEMS_PER_KIND_MAX, STOP_GRACE},
     peer::HostOrder,
 };
@@ -24,10 +23,8 @@ pub(crate) async fn hand_over(log: &EventLog, convention: &ConventionHandle) {
     if losses.is_empty() {
         return;
     }
-    let has_level =
-        |node| convention.directory(|all| all.member(node).is_some_and(|member| member.level >= PULSES_LEVEL));
     let mut hosts = convention.hosts();
-    hosts.retain(|host| host.node != convention.me() && host.liveness == Liveness::Up && has_level(host.node));
+    hosts.retain(|host| host.node != convention.me() && host.liveness == Liveness::Up);
     for host in hosts.iter().take(HOSTS_TRIED) {
         let sent = convention.order(host.node, HostOrder::RecordLosses(losses.clone()));
         if let Ok(Ok(_)) = timeout(ANSWER_TIMEOUT, sent).await {

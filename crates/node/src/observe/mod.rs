@@ -35,7 +35,7 @@ pub use traces::{OtlpEndpoint, OtlpEndpointError};
 use crate::host_query::HostQuery;
 use odeon_cluster::Liveness;
 use odeon_convention::{ConventionHandle, SUSPECT_WAIT};
-use odeon_protocol::{NodeId, level::QUERIES_LEVEL, peer::HostOrder};
+use odeon_protocol::{NodeId, peer::HostOrder};
 use odeon_store::StateKeeper;
 use odeon_sys::task::boxed;
 use serde::de::DeserializeOwned;
@@ -61,11 +61,6 @@ pub(crate) struct Observer {
 }
 
 impl Observer {
-    /// Returns whether every host answers queries. During an upgrade, some may not.
-    pub(crate) fn all_hosts_answer(&self) -> bool {
-        self.convention.directory(|directory| directory.hosts().all(|host| host.level >= QUERIES_LEVEL))
-    }
-
     async fn ask_all<T: DeserializeOwned>(&self, query: &HostQuery) -> Answers<T> {
         self.ask(query, |_| true).await
     }
@@ -80,8 +75,7 @@ impl Observer {
         hosts.sort_by(|one, other| one.name.cmp(&other.name));
         let asked = hosts.into_iter().map(|host| {
             let (convention, order, node) = (self.convention.clone(), order.clone(), host.node);
-            let level = convention.directory(|directory| directory.member(node).map_or(0, |member| member.level));
-            let can_answer = node == convention.me() || host.liveness != Liveness::Down && level >= QUERIES_LEVEL;
+            let can_answer = node == convention.me() || host.liveness != Liveness::Down;
             let within = if host.liveness == Liveness::Suspect { SUSPECT_WAIT } else { wait };
             let answer = async move { timeout(within, convention.order(node, order)).await.ok()?.ok() };
             (host.name, can_answer.then(|| tokio::spawn(boxed(answer))))

@@ -9,7 +9,6 @@ use odeon_protocol::{
     api::{ListQuery, Listed, NameRow, Page},
     control::Refusal,
     erase::CollectTree,
-    level::TIERS_LEVEL,
     peer::HostOrder,
     state::StateSave,
 };
@@ -32,12 +31,10 @@ impl Listed for Recorded<'_> {
 impl Observer {
     /// Lists all names in order.
     pub(crate) async fn all_names(self) -> Result<Vec<NameRow>, Refusal> {
-        let mut deactivated = BTreeSet::new();
-        if self.convention.directory(Directory::level) >= TIERS_LEVEL {
-            let answers = self.convention.order_all(HostOrder::ListDeactivated, TIERS_LEVEL).await;
-            deactivated
-                .extend(answers.iter().flat_map(|answer| Vec::<Direct>::deserialize(answer).unwrap_or_default()));
-        }
+        let answers = self.convention.order_all(HostOrder::ListDeactivated).await;
+        let deactivated = BTreeSet::from_iter(
+            answers.iter().flat_map(|answer| Vec::<Direct>::deserialize(answer).unwrap_or_default()),
+        );
         let archived = self.states.archived().await.map_err(|why| {
             let text = format!("the archived actors cannot be listed: {why}. `odeon names --limit N` lists the others");
             Refusal::new(why.reason, text)

@@ -10,8 +10,6 @@
 
 mod hosts;
 mod moves;
-#[cfg(feature = "next-level")]
-mod note;
 mod scheduled_backups;
 mod states;
 mod tokens;

@@ -8,7 +8,6 @@ use odeon_protocol::{
     Address, NodeId, Reason,
     api::{Moved, RebalanceHost},
     control::Refusal,
-    level::TIERS_LEVEL,
     peer::{Adoption, HostOrder, Intent, PeerReply, PeerRequest},
 };
 use odeon_store::{KnownName, StateKeeper};
@@ -132,11 +131,8 @@ impl OperatorService {
         let ask = |host: HostView| {
             let convention = convention.clone();
             tokio::spawn(boxed(async move {
-                let level =
-                    convention.directory(|directory| directory.member(host.node).map_or(0, |member| member.level));
                 let report = match host.liveness {
                     Liveness::Down => Err("it is down".to_owned()),
-                    _ if level < TIERS_LEVEL => Err("its agent is too old. Upgrade Odeon on that host".to_owned()),
                     _ => convention.order(host.node, HostOrder::Rebalance { begins }).await.map_err(|why| why.text),
                 };
                 let report =

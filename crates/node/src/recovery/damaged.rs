@@ -18,7 +18,7 @@ use odeon_convention::{
     offline::VoterFile,
     probe,
 };
-use odeon_protocol::{ConventionId, level::FEATURE_LEVEL};
+use odeon_protocol::ConventionId;
 use odeon_store::offline;
 use odeon_sys::clock::{unix_now, wall};
 use odeon_transport::{
@@ -170,7 +170,7 @@ impl DamagedHost {
         let ca_key = Secret(authority.to_pem().into_bytes());
         let mut directory = Directory::default();
         directory.apply(&Command::Found { convention, ca_key, founder: founder.clone() });
-        directory.apply(&Command::RaiseLevel { level: FEATURE_LEVEL, voters: [founder.node].into() });
+        directory.apply(&Command::Replicas(ReplicaCommand::UseTables));
         if self.remains.replica.is_some() {
             directory.apply(&Command::KeepStates { number: 0, on: Vec::new() });
         }

@@ -13,7 +13,7 @@ use odeon_convention::{
     offline::Beginning,
     probe,
 };
-use odeon_protocol::{Boot, level::FEATURE_LEVEL};
+use odeon_protocol::{Boot, migrate::LAST_LEVEL};
 use odeon_store::{PostgresUrl, StoreError};
 use odeon_sys::{clock::wall, medium::Medium};
 use odeon_transport::tls::{Authority, NodeKey, TlsError};
@@ -258,7 +258,7 @@ pub(super) fn joiner(key: &NodeKey, name: &str) -> Joiner {
         boot: Boot(0),
         role: Role::Voter,
         witness: false,
-        level: FEATURE_LEVEL,
+        level: LAST_LEVEL,
     }
 }
 
@@ -297,7 +297,7 @@ pub(super) mod tests {
             boot: Boot(1),
             role: Role::Voter,
             witness: false,
-            level: FEATURE_LEVEL,
+            level: LAST_LEVEL,
         };
         let roots = vec![authority.certificate().to_vec()];
         let mut directory = Directory::default();

@@ -16,7 +16,7 @@ use odeon_convention::{
     offline::{Beginning, VoterFile},
     probe,
 };
-use odeon_protocol::{NodeId, Time, level::FEATURE_LEVEL};
+use odeon_protocol::{NodeId, Time, migrate::LAST_LEVEL};
 use odeon_store::offline;
 use odeon_sys::{clock::now, medium::Medium};
 use odeon_transport::tls::{NodeKey, TlsError};
@@ -357,7 +357,7 @@ impl Survivor {
             boot: member.boot,
             role: member.role,
             witness: member.witness,
-            level: FEATURE_LEVEL,
+            level: LAST_LEVEL,
         };
         // A superseded host's name directory does not reflect the recovery that it missed.
         let before = if self.belonging.superseded { self.kept.recovery } else { self.newest_recovery() };
@@ -412,7 +412,7 @@ mod tests {
             boot: Boot(1),
             role: Role::Voter,
             witness: false,
-            level: FEATURE_LEVEL,
+            level: LAST_LEVEL,
         };
         let convention = Convention { id: ConventionId(7), ca_cert: vec![1] };
         let mut directory = Directory::default();

@@ -3,9 +3,9 @@
 use super::{AdmissionError, HelloAnswer, Kit, ProcessGreeting, ProcessHello, WorkerEvent, launch};
 use odeon_protocol::{
     PROTOCOL_VERSION, WorkerId,
+    appended::decode_known,
     control::{FromAgent, ToAgent, decode, encode},
     frame::{Class, Frame, Header, Kind, flags},
-    level::decode_known,
     limits::HELLO_WAIT,
     program::ProgramInfo,
 };

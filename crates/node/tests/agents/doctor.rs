@@ -15,7 +15,7 @@ async fn hosts_see_each_other_and_themselves() {
     let facts = gather(hosts[0].agent.convention().clone(), data.path().to_owned(), DiskTurn::default()).await;
     let [other] = &facts.hosts[..] else { panic!("one other host: {facts:?}") };
     assert!(other.name == "h2" && other.asked && other.silence.is_none(), "{facts:?}");
-    assert_eq!((other.version.as_ref(), other.feature_level), (Some(&facts.version), Some(facts.feature_level)));
+    assert_eq!(other.version.as_ref(), Some(&facts.version));
     let clock = other.clock.expect("its clock");
     // The hosts share this machine's clock.
     assert!(clock.ahead_us.unsigned_abs() <= clock.round_trip_us, "{clock:?}");

@@ -9,4 +9,3 @@ mod families;
 mod host;
 mod hostile;
 mod hosts;
-mod levels;

@@ -15,7 +15,7 @@ use crate::{
 };
 use bytes::BytesMut;
 use odeon_protocol::{
-    Address, DeadLetter, Direct, ExitCause, FailureDetail, Reason, Serial,
+    Address, DeadLetter, Direct, ExitCause, Reason, Serial,
     api::{DeleteReply, ForgetReply, Page, StoredState, StoredStates},
     control::{self, FromAgent, Placed, Refusal, Spec, ToAgent, Value},
     erase::boxed,
@@ -137,7 +137,7 @@ impl Names for LinkBackend {
         Some(FoundActor { cell: self.0.system()?.registry.get(serial)?, for_all })
     }
 
-    fn create(&self, mut spec: Spec) -> BoxFuture<'static, Result<Placed, Refusal>> {
+    fn create(&self, spec: Spec) -> BoxFuture<'static, Result<Placed, Refusal>> {
         let parent = spec.parent.serial;
         let answer = self.0.request_for(parent, |request| ToAgent::Create { request, spec });
         Box::pin(async move {
@@ -268,7 +268,7 @@ impl States for LinkBackend {
     ) -> BoxFuture<'static, Result<Page<ListedState>, Refusal>> {
         // The first page starts just before the prefix, which is itself the name of the empty key.
         let (prefix, after) = (format!("{type_name}/"), after.or_else(|| Some(format!("{type_name}.~"))));
-        let answer = self.operate(&OperatorCommand::States { after, whole: true, reads_tables: true });
+        let answer = self.operate(&OperatorCommand::States { after, whole: true });
         Box::pin(async move {
             let StoredStates { states, next } = parse(answer.await)?;
             let listed = |stored: &StoredState| {

@@ -33,7 +33,7 @@ use odeon_protocol::{
     ring::Ring,
 };
 use odeon_transport::frame_io::share;
-use std::sync::{Arc, atomic::Ordering};
+use std::sync::Arc;
 
 /// Runners are woken once per this many frames, rather than for each frame.
 const GATHERED: usize = 64;

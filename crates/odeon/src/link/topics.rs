@@ -7,7 +7,6 @@ use crate::{
     error::{Error, Result},
 };
 use odeon_protocol::{
-    Reason,
     control::{FromAgent, Refusal, ToAgent},
     frame::{Class, Frame},
 };

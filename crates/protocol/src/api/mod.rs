@@ -56,8 +56,6 @@ pub use replies::{
     ForgetReply, ImportReply, InterveneReply, LeaveReply, LogLevelReply, RevokeTokenReply, RunReply, ShownState,
     UndeployReply, UploadReply, WorkerReply,
 };
-#[cfg(feature = "next-level")]
-pub use replies::{DirectoryView, NoteReply};
 pub use request::Request;
 pub use schemas::SCHEMAS;
 pub use stats::{ActorLoad, HandlerStats, Percentiles, Stats, StatsPoint, StuckHandler};

@@ -161,7 +161,7 @@ pub struct StopReply {
     /// The actor's address.
     pub stopping: String,
     /// Whether the actor is waiting for a host, in which case the request has no effect.
-    #[serde(skip_serializing_if = "crate::level::is_default")]
+    #[serde(skip_serializing_if = "crate::appended::is_default")]
     pub unplaced: bool,
 }
 

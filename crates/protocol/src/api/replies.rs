@@ -217,26 +217,3 @@ pub struct AdoptReply {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub states: Option<u64>,
 }
-
-/// The reply to `note`.
-#[cfg(feature = "next-level")]
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct NoteReply {
-    /// The note.
-    pub note: String,
-    /// Each host's view of the name directory, if the note was read.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub copies: Option<Vec<DirectoryView>>,
-}
-
-/// One host's view of the name directory.
-#[cfg(feature = "next-level")]
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct DirectoryView {
-    /// The host.
-    pub name: String,
-    /// The version of its view, if it has reported one.
-    pub version: Option<u64>,
-}

@@ -143,7 +143,7 @@ requests! {
 
 // Stored states.
 requests! {
-    States { after: Option<String>, whole: bool, reads_tables: bool } -> StoredStates;
+    States { after: Option<String>, whole: bool } -> StoredStates;
     Pages { request: String, cut: Option<u64> } -> Vec<Option<String>>;
     Rows { name: String, table: Option<String>, after: Option<String>, limit: Option<usize> } -> Page<TableRow>;
     OpenCut -> u64;
@@ -166,11 +166,6 @@ requests! {
     Events(RecentQuery) -> Page<Event>;
     DeadLetters -> Vec<DeadLetterRow>;
     LogLevel { level: Option<String> } -> LogLevelReply;
-}
-
-#[cfg(feature = "next-level")]
-requests! {
-    Note { text: Option<String> } -> super::NoteReply;
 }
 
 /// [`OperatorCommand::Stop`] without `forget`.

@@ -115,33 +115,9 @@ pub enum Denied {
         /// The limit.
         max: u64,
     },
-    /// A host's agent does not understand all commands that the log may contain.
-    #[error(
-        "the host {name:?} runs Odeon at feature level {has}, but this cluster uses features of level {needs}. Upgrade \
-         that host to a release with level {needs} or later"
-    )]
-    Outdated {
-        /// The host's name.
-        name: String,
-        /// Its agent's level.
-        has: u16,
-        /// The directory's level.
-        needs: u16,
-    },
-    /// The command was not logged, because some hosts do not understand it.
-    #[error(
-        "this operation requires feature level {needs} on every host, but {} not support it. Upgrade Odeon there and \
-         restart the agents, and evict any hosts that are permanently lost",
-        list_behind(.hosts, *.more)
-    )]
-    HostsBehind {
-        /// The command's level.
-        needs: u16,
-        /// Some of the hosts with a lower level.
-        hosts: Vec<Behind>,
-        /// The number of further such hosts.
-        more: u64,
-    },
+    /// It occurs only in a replay. See [`migrate`](crate::migrate).
+    #[error("a host's agent is too old for the command")]
+    Outdated,
     /// Removing the host would leave no voter.
     #[error(
         "{0} is the only host that can currently vote. First add another voter with a token from `odeon token create \
@@ -157,28 +133,6 @@ pub enum Denied {
          progress"
     )]
     RollingOut(String),
-}
-
-/// A host whose agent has too low a feature level.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Behind {
-    /// Its name.
-    pub host: String,
-    /// Its agent's level.
-    pub level: u16,
-}
-
-/// Formats a list such as `h1 (level 1) and h2 (level 1) do`.
-fn list_behind(hosts: &[Behind], more: u64) -> String {
-    let mut each: Vec<String> =
-        hosts.iter().map(|behind| format!("{} (level {})", behind.host, behind.level)).collect();
-    each.extend((more > 0).then(|| format!("{more} more")));
-    let verb = if each.len() == 1 && more < 2 { "does" } else { "do" };
-    match each.split_last() {
-        Some((last, [])) => format!("{last} {verb}"),
-        Some((last, first)) => format!("{} and {last} {verb}", first.join(", ")),
-        None => "some hosts do".to_owned(),
-    }
 }
 
 impl Denied {
@@ -214,22 +168,6 @@ mod tests {
             refusal.text,
             "a host named \"eu-1\" (node a) is already a member. Start this agent with another --name, or evict the \
              existing host"
-        );
-    }
-
-    #[test]
-    fn hosts_that_are_behind_are_named() {
-        let said = |names: &[&str], more| {
-            let hosts = names.iter().map(|host| Behind { host: (*host).to_owned(), level: 1 }).collect();
-            Denied::HostsBehind { needs: 2, hosts, more }.to_string()
-        };
-        let what = "this operation requires feature level 2 on every host, but";
-        let todo = "Upgrade Odeon there and restart the agents, and evict any hosts that are permanently lost";
-        assert_eq!(said(&["h1"], 0), format!("{what} h1 (level 1) does not support it. {todo}"));
-        assert_eq!(said(&["h1", "h2"], 0), format!("{what} h1 (level 1) and h2 (level 1) do not support it. {todo}"));
-        assert_eq!(
-            said(&["h1", "h2"], 7),
-            format!("{what} h1 (level 1), h2 (level 1) and 7 more do not support it. {todo}")
         );
     }
 }

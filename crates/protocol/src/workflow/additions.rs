@@ -5,8 +5,8 @@
 
 use super::{CancelledDeletion, DeliveryId, RejectedDelivery, UnixMillis, WorkflowRecord};
 use crate::{
+    appended::{added, decode_known},
     control::encode,
-    level::{added, decode_known},
 };
 use serde::{Deserialize, Serialize};
 use std::{borrow::Cow, collections::BTreeMap};

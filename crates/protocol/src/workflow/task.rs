@@ -1,7 +1,7 @@
 //! The stored form of a durable task.
 
 use super::{SentMessage, StoredMessage, UnixMillis};
-use crate::level::added;
+use crate::appended::added;
 use serde::{Deserialize, Serialize};
 use std::{fmt, sync::Arc};
 

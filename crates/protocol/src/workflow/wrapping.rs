@@ -5,9 +5,9 @@
 
 use super::{CronSchedule, Reminder, StoredMessage, StoredTask, StoredValue, WorkflowRecord};
 use crate::{
+    appended::decode_known,
     control::{DecodeError, encode},
     hash::fnv1a,
-    level::decode_known,
 };
 use std::{collections::BTreeMap, sync::Arc};
 

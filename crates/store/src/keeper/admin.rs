@@ -3,23 +3,21 @@
 use super::StateKeeper;
 use crate::observe;
 use odeon_cluster::{
-    directory::{Answer, Command, Declaration, Denied, Directory, NameRecord},
+    directory::{Answer, Command, Declaration, Directory, NameRecord},
     states::{
         ListedState, ReplicaCommand, ReplicaReply, ReplicaReport, ReplicaRequest, SaveId, StateBytes, StateOutcome,
         StateRequest, StateSave,
     },
     workflow::{DueEntry, UnixMillis, wakes::DuePage},
 };
-use odeon_convention::ProposeError;
 use odeon_protocol::{
     NodeId, Reason,
     api::{AdoptReply, EndImportReply, ForgetReply, ShownState, StoredState, StoredStates},
     control::{Refusal, encode},
-    level::DUE_INDEX_LEVEL,
     peer::{PeerReply, PeerRequest},
     shape::HiddenFields,
     state::hex,
-    table::{PageName, has_tables},
+    table::PageName,
 };
 use odeon_sys::clock::{unix_now, wall};
 use std::{
@@ -59,13 +57,9 @@ impl StateKeeper {
     }
 
     /// Returns a page of the states. `whole` includes their bytes, their names' declarations and the placeholders.
-    pub async fn list(&self, after: Option<String>, whole: bool, reads_tables: bool) -> Result<StoredStates, Refusal> {
+    pub async fn list(&self, after: Option<String>, whole: bool) -> Result<StoredStates, Refusal> {
         let (mut states, next) = self.page_with_placeholders(after.map(Into::into), whole).await?;
         states.retain(|listed| whole || !listed.is_placeholder);
-        if !reads_tables && states.iter().flat_map(|listed| &listed.save.state).any(|state| has_tables(&state.0)) {
-            let text = "an export by this version of `odeon` would lack the rows of tables. Upgrade it first";
-            return Err(Refusal::new(Reason::Unsupported, text));
-        }
         let entry = |ListedState { save, bytes, .. }: &ListedState| {
             let declaration = |directory: &Directory| Some(hex(&encode(&directory.name(&save.name)?.declaration)));
             StoredState {
@@ -108,10 +102,6 @@ impl StateKeeper {
         if self.is_unused() {
             return Ok(DuePage::default());
         }
-        if self.has_replicas() && !self.convention.supports(DUE_INDEX_LEVEL) {
-            let text = "dormant actors are not woken for their reminders until every host has been upgraded";
-            return Err(Refusal::new(Reason::Unsupported, text));
-        }
         Ok(self.backend.due_page(after, until).await?)
     }
 
@@ -126,20 +116,16 @@ impl StateKeeper {
         ))
     }
 
-    /// Returns an epoch above that of every instance so far, or `None` while some hosts run the previous release.
+    /// Returns an epoch above that of every instance so far.
     pub(super) async fn reserve_epoch(
         &self,
         name: &Arc<str>,
         declaration: Option<Arc<Declaration>>,
-    ) -> Result<Option<u64>, Refusal> {
-        match self
-            .convention
-            .propose(Command::Replicas(ReplicaCommand::ReserveEpoch { name: name.clone(), declaration }))
-            .await
-        {
-            Ok(Answer::Granted { epoch }) => Ok(Some(epoch)),
-            Ok(_) | Err(ProposeError::Denied(Denied::HostsBehind { .. })) => Ok(None),
-            Err(error) => Err(error.into()),
+    ) -> Result<u64, Refusal> {
+        let command = ReplicaCommand::ReserveEpoch { name: name.clone(), declaration };
+        match self.convention.propose(Command::Replicas(command)).await? {
+            Answer::Granted { epoch } => Ok(epoch),
+            other => Err(Refusal::new(Reason::Protocol, format!("{name}: no epoch was reserved: {other:?}"))),
         }
     }
 
@@ -172,8 +158,7 @@ impl StateKeeper {
         match self.delete(name, epoch).await {
             Err(why) if why.reason == Reason::Fenced => {
                 // A start that failed after its promise may have left a higher epoch behind.
-                let reserved = self.reserve_epoch(name, None).await?;
-                let Some(epoch) = reserved else { return Err(why) };
+                let epoch = self.reserve_epoch(name, None).await?;
                 if self.convention.linear_read_name(name).await?.is_some() {
                     return Ok(ForgetReply { free: false, unknown: None });
                 }

@@ -8,7 +8,7 @@ use odeon_cluster::{
     tiers::{belongs_to_its_name, is_archivable},
 };
 use odeon_convention::{NameLookup, ProposeError};
-use odeon_protocol::{control::Refusal, level::TIERS_LEVEL, limits::ARCHIVED_LISTED_MAX, peer::HostOrder};
+use odeon_protocol::{control::Refusal, limits::ARCHIVED_LISTED_MAX, peer::HostOrder};
 use odeon_sys::task::boxed;
 use std::{sync::Arc, time::Duration};
 use tokio::time::sleep;
@@ -50,7 +50,7 @@ impl StateKeeper {
     pub async fn record_without_idle_holder(&self, name: &Arc<str>) -> Result<Option<NameRecord>, ProposeError> {
         let record = self.convention.linear_read_name(name).await?;
         let holder = record.as_ref().and_then(|record| record.holder);
-        let Some(holder) = holder.filter(|_| self.convention.directory(Directory::level) >= TIERS_LEVEL) else {
+        let Some(holder) = holder else {
             return Ok(record);
         };
         // If its host is unreachable, the name keeps its holder.
@@ -99,7 +99,7 @@ impl StateKeeper {
         loop {
             let surplus = self.convention.directory(Directory::dormant_count).saturating_sub(dormant_max);
             let leads = || self.convention.voters_if_leading().is_some();
-            if surplus == 0 || !leads() || self.is_unused() || !self.convention.supports(TIERS_LEVEL) {
+            if surplus == 0 || !leads() || self.is_unused() {
                 sleep(CHECK_INTERVAL).await;
                 continue;
             }

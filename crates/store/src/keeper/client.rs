@@ -8,7 +8,6 @@ use super::StateKeeper;
 use crate::{
     StoreMetrics,
     backend::{REPLICA_TIMEOUT, StateBackend},
-    observe,
 };
 use odeon_cluster::states::{
     ClientAction, ClientEvent, ReplicaRequest, StateClient, StateCopies, StateOutcome, StateRequest,
@@ -20,9 +19,6 @@ use odeon_protocol::{
     directory::Command,
     erase::CollectTree,
     peer::PeerRequest,
-    shape::value_of_field,
-    state::{StateBytes, StateSave},
-    workflow::OVERFLOW_FIELD,
 };
 use odeon_router::{RouterHandle, WorkerSave};
 use odeon_sys::{clock::now, task::boxed};
@@ -46,7 +42,6 @@ pub(super) enum Requester {
 pub(super) enum ClientMessage {
     Event(ClientEvent<Requester>),
     Save(WorkerSave),
-    Refuse(Requester, Refusal),
     View(StoreView),
     Stop,
 }
@@ -59,7 +54,6 @@ pub(super) struct StoreView {
     link_peers: BTreeMap<NodeId, Boot>,
     /// Why this agent cannot use the cluster's store.
     refusal: Option<Refusal>,
-    uses_tables: bool,
 }
 
 impl StoreView {
@@ -68,7 +62,7 @@ impl StoreView {
         let link_peer = |node: &NodeId| Some((*node, keeper.convention.link_peer(*node)?));
         let link_peers = quorum.now.iter().chain(&quorum.next).filter_map(link_peer).collect_tree();
         let refusal = keeper.check_backend().err().map(Refusal::from);
-        Self { quorum, link_peers, refusal, uses_tables: keeper.uses_tables() }
+        Self { quorum, link_peers, refusal }
     }
 
     /// Sends the client every view that follows this one.
@@ -112,7 +106,6 @@ impl ClientDriver {
                 match message {
                     ClientMessage::Event(event) => events.push(event),
                     ClientMessage::Save(save) => events.extend(self.accept(save)),
-                    ClientMessage::Refuse(requester, why) => self.reply(requester, Err(why)),
                     ClientMessage::View(view) => self.view = view,
                     ClientMessage::Stop => return messages.close(),
                 }
@@ -129,27 +122,7 @@ impl ClientDriver {
             self.reply(reply, Err(why.clone()));
             return None;
         }
-        let has_overflow = |state: &StateBytes| value_of_field(&state.0, OVERFLOW_FIELD).is_some();
-        if !self.view.uses_tables && save.state.as_ref().is_some_and(has_overflow) {
-            self.save_if_all_support_tables(save, reply);
-            return None;
-        }
         Some(ClientEvent::Ask { request: StateRequest::Save(save), reply })
-    }
-
-    /// An agent of release 0.1.2 takes a record with an overflow as empty, so it would delete the actor with its pending deliveries.
-    fn save_if_all_support_tables(&self, save: StateSave, reply: Requester) {
-        let keeper = self.keeper.clone();
-        self.main_runtime.spawn(boxed(async move {
-            let message = match keeper.use_tables().await {
-                Ok(()) => ClientMessage::Event(ClientEvent::Ask { request: StateRequest::Save(save), reply }),
-                Err(Refusal { reason, text }) => {
-                    let text = format!("its deliveries or receipts have outgrown its state, and need a table: {text}");
-                    ClientMessage::Refuse(reply, Refusal { reason, text })
-                }
-            };
-            keeper.asked.push(message);
-        }));
     }
 
     fn reply(&self, requester: Requester, outcome: Result<StateOutcome, Refusal>) {
@@ -171,10 +144,8 @@ impl ClientDriver {
             ClientAction::Missed { copy, count } => {
                 let (convention, hint) = (convention.clone(), PeerRequest::Replica(ReplicaRequest::Missed(count)));
                 self.main_runtime.spawn(boxed(async move {
-                    if observe::is_upgraded(&convention, copy) {
-                        // If the hint is lost, the periodic comparison finds the missed saves.
-                        drop(convention.call(copy, hint, HINT_TIMEOUT).await);
-                    }
+                    // If the hint is lost, the periodic comparison finds the missed saves.
+                    drop(convention.call(copy, hint, HINT_TIMEOUT).await);
                 }));
             }
             ClientAction::Want => {

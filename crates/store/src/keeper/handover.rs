@@ -6,10 +6,10 @@ use super::StateKeeper;
 use crate::{observe, progress::Progress};
 use odeon_cluster::{
     Liveness,
-    directory::{Command, Denied, Role},
+    directory::{Command, Role},
     states::{ReplicaCommand, ReplicaView, StoreHealth, majority},
 };
-use odeon_convention::{ConventionHandle, ProposeError};
+use odeon_convention::ConventionHandle;
 use odeon_protocol::{
     NodeId, Reason,
     control::Refusal,
@@ -71,17 +71,8 @@ impl StateKeeper {
                 // A host without a replica has to retire too, because the leader may be about to give it one.
                 _ => {
                     let by = Some((convention.me(), convention.boot()));
-                    match convention.propose(Command::Replicas(ReplicaCommand::Retire { node, by })).await {
-                        Err(ProposeError::Denied(Denied::HostsBehind { .. })) if can_spare(&view, &health, node) => {
-                            return Ok(());
-                        }
-                        Err(ProposeError::Denied(Denied::HostsBehind { .. })) => {
-                            return Err(refuse(
-                                "its replica can be moved only after every host has been upgraded. Upgrade the hosts",
-                            ));
-                        }
-                        proposed => was_clear = proposed.map(|_| Instant::now())?,
-                    }
+                    convention.propose(Command::Replicas(ReplicaCommand::Retire { node, by })).await?;
+                    was_clear = Instant::now();
                 }
             }
             let text = describe(convention, &view, &health);
@@ -138,12 +129,6 @@ fn is_settled(view: &ReplicaView, health: &StoreHealth, node: NodeId) -> bool {
         replica.is_healthy() || replica.report.as_ref().is_none_or(|report| report.fault.is_some())
     };
     !view.has(node) && view.copies.next.is_empty() && health.replicas.iter().all(is_done)
-}
-
-/// Returns whether a quorum of complete replicas remains without the host, so that the store can move after the host has gone.
-fn can_spare(view: &ReplicaView, health: &StoreHealth, node: NodeId) -> bool {
-    let remaining = health.replicas.iter().filter(|replica| replica.node != node && replica.is_complete).count();
-    !view.has(node) || view.copies.next.is_empty() && remaining >= majority(view.copies.now.len())
 }
 
 fn describe(convention: &ConventionHandle, view: &ReplicaView, health: &StoreHealth) -> String {

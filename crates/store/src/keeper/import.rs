@@ -5,7 +5,7 @@ use super::{
     admin::{POLL_INTERVAL, SETTLE_WAIT},
 };
 use odeon_cluster::{
-    directory::{Command, Declaration, Directory, NameRecord},
+    directory::{Command, Declaration, Directory},
     states::{ReplicaCommand, SaveId, StateBytes, StateRequest, StateSave},
     table::{StoredTable, has_tables},
 };
@@ -42,7 +42,7 @@ fn held(name: &str) -> Refusal {
 
 impl StateKeeper {
     /// Checks that a state may be imported now, and returns the record of its name.
-    pub async fn check_import(&self, import: &Import) -> Result<Option<NameRecord>, Refusal> {
+    pub async fn check_import(&self, import: &Import) -> Result<(), Refusal> {
         let Import { name, type_name, state, replace, epoch, .. } = import;
         let has_own_pages =
             || StoredTable::ids(&state.0).is_some_and(|ids| ids.iter().all(|id| Some(id.epoch) == *epoch));
@@ -64,7 +64,7 @@ impl StateKeeper {
         }
         // While the store awaits an import, no holder can have loaded a state.
         if *replace || self.awaits_import() {
-            return Ok(record);
+            return Ok(());
         }
         if record.as_ref().is_some_and(|record| record.holder.is_some()) {
             return Err(held(name));
@@ -75,17 +75,14 @@ impl StateKeeper {
                 format!("{name}: its stored state, which may be newer, would be lost. Use --replace to overwrite it");
             return Err(Refusal::new(Reason::Taken, text));
         }
-        Ok(record)
+        Ok(())
     }
 
     /// Reserves the epoch for a state with tables. Sweeps leave its pages alone until a state of that epoch or a later one is saved.
     pub async fn begin_import(&self, import: Import) -> Result<u64, Refusal> {
         self.check_import(&import).await?;
         self.use_tables().await?;
-        let epoch = self.reserve_epoch(&import.name, import.declaration).await?;
-        epoch.ok_or_else(|| {
-            Refusal::new(Reason::Unsupported, "tables can be imported once every host has been upgraded")
-        })
+        self.reserve_epoch(&import.name, import.declaration).await
     }
 
     /// Stores a state whose pages have been written. It is never repeated under a later epoch, because they may have been swept by then.
@@ -111,29 +108,24 @@ impl StateKeeper {
 
     /// Stores a state for the next instance of a name.
     pub async fn import(&self, import: Import) -> Result<ImportReply, Refusal> {
-        let record = self.check_import(&import).await?;
+        self.check_import(&import).await?;
         // The declaration is unknown until the type is deployed. The actor is then archived, because its name can start it.
         let is_archived = import.declaration.is_none()
             && import.name.split_once('/').is_some_and(|(type_name, _)| *type_name == *import.type_name);
         if is_archived && !self.convention.directory(Directory::has_archive) {
             self.convention.propose(Command::Replicas(ReplicaCommand::OpenArchive)).await?;
         }
-        let reply = self.write_import(import, record).await?;
+        let reply = self.write_import(import).await?;
         Ok(ImportReply { named: reply.named || is_archived, ..reply })
     }
 
-    async fn write_import(&self, import: Import, mut record: Option<NameRecord>) -> Result<ImportReply, Refusal> {
+    async fn write_import(&self, import: Import) -> Result<ImportReply, Refusal> {
         if let Some(epoch) = import.epoch {
             return self.import_once(import, epoch).await;
         }
         let Import { name, type_name, state, declaration, replace, .. } = import;
         for _ in 0..IMPORT_ATTEMPTS {
-            let epoch = match (self.reserve_epoch(&name, declaration.clone()).await?, &record) {
-                (Some(epoch), _) => epoch,
-                (None, Some(record)) if record.holder.is_some() => return Err(held(&name)),
-                (None, Some(record)) => record.epoch.max(self.convention.directory(Directory::epoch)),
-                (None, None) => self.convention.directory(Directory::epoch),
-            };
+            let epoch = self.reserve_epoch(&name, declaration.clone()).await?;
             if replace {
                 self.end_holder_before(&name, epoch).await?;
             }
@@ -141,7 +133,7 @@ impl StateKeeper {
                 Err(why) if why.reason == Reason::Fenced && replace => continue,
                 written => written?,
             }
-            record = self.convention.linear_read_name(&name).await?;
+            let record = self.convention.linear_read_name(&name).await?;
             // An earlier instance cannot save any more, but it would still answer from its memory.
             match record.as_ref().filter(|record| record.epoch < epoch).and_then(|record| record.holder) {
                 Some(holder) => self.kill(&name, holder).await?,

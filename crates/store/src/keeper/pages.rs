@@ -6,7 +6,7 @@ use odeon_cluster::{
     states::{ReplicaCommand, StateOutcome, StateRequest, StateSave},
     table::{PageAction, PagePointer, PageReply, PageRequest, Pages, TableId, has_tables},
 };
-use odeon_protocol::{Reason, control::Refusal, level::TABLES_LEVEL, limits::TABLE_PAGES_PER_REQUEST};
+use odeon_protocol::{Reason, control::Refusal, limits::TABLE_PAGES_PER_REQUEST};
 use odeon_sys::{clock::unix_now, task::boxed};
 use std::sync::Arc;
 
@@ -80,10 +80,10 @@ impl StateKeeper {
 
     /// Returns whether the store may contain pages.
     pub(super) fn uses_tables(&self) -> bool {
-        self.convention.directory(Directory::level) >= TABLES_LEVEL
+        self.convention.directory(Directory::has_tables)
     }
 
-    /// Fails unless every host supports tables, and keeps older hosts from joining afterwards.
+    /// Records that the store may contain pages. It precedes the first page, so that the sweeper looks for unused ones.
     pub(super) async fn use_tables(&self) -> Result<(), Refusal> {
         if !self.uses_tables() {
             self.convention.propose(Command::Replicas(ReplicaCommand::UseTables)).await?;

@@ -85,7 +85,7 @@ impl Sweeper {
 
     /// Saves a state again whose last instance has failed while it was loading, so that the next pass is not fenced.
     async fn finish_load(&self, name: Arc<str>) -> Result<(), Refusal> {
-        let Some(epoch) = self.0.reserve_epoch(&name, None).await? else { return Ok(()) };
+        let epoch = self.0.reserve_epoch(&name, None).await?;
         // Without a holder now, every instance below that epoch has ended.
         let record = self.0.convention.linear_read_name(&name).await?;
         if record.is_none_or(|record| record.holder.is_none() && record.epoch == epoch) {

@@ -12,13 +12,9 @@ use crate::{
     engine::{Batch, EngineError, StatePage},
     observe,
 };
-use odeon_cluster::{
-    Directory,
-    states::{CopyRecord, SaveId, StateSave, StateTable},
-};
+use odeon_cluster::states::{CopyRecord, SaveId, StateSave, StateTable};
 use odeon_protocol::{
     NodeId,
-    level::RANGE_DIGESTS_LEVEL,
     limits::{STATE_REQUEST_BYTES, STATE_REQUESTS_MAX},
     peer::{PeerReply, PeerRequest},
     replica::{Differences, ReplicaReply, ReplicaRequest},
@@ -75,13 +71,8 @@ async fn next_differences(
     number: u64,
     after: Option<Arc<str>>,
 ) -> Result<Differences, MergeError> {
-    let has_digests =
-        |directory: &Directory| directory.member(source).is_some_and(|member| member.level >= RANGE_DIGESTS_LEVEL);
-    let mut ranges = Vec::new();
-    if replica.convention.directory(has_digests) {
-        let after = after.clone();
-        ranges = replica.writer.run(move |local| local.read(|states| states.range_digests(after.as_deref()))).await?;
-    }
+    let start = after.clone();
+    let ranges = replica.writer.run(move |local| local.read(|states| states.range_digests(start.as_deref()))).await?;
     let request = match ranges.is_empty() {
         true => PeerRequest::StatePage { number, after, is_list: true },
         false => PeerRequest::Replica(ReplicaRequest::Differences { after, ranges }),

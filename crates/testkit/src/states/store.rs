@@ -10,7 +10,7 @@ use odeon_cluster::{
         StateSave, StateTable, sources_needed,
     },
 };
-use odeon_protocol::{Boot, ConventionId, NodeId, Time, control::Refusal, level::REPLICAS_LEVEL};
+use odeon_protocol::{Boot, ConventionId, NodeId, Time, control::Refusal};
 use std::{
     collections::{BTreeMap, BTreeSet},
     convert::Infallible,
@@ -135,7 +135,7 @@ fn five() -> Directory {
         boot: Boot(1),
         role: Role::Voter,
         witness: false,
-        level: REPLICAS_LEVEL,
+        level: odeon_protocol::migrate::LAST_LEVEL,
     };
     let mut directory = Directory::default();
     let convention = Convention { id: ConventionId(1), ca_cert: Vec::new() };

@@ -32,8 +32,6 @@ pub struct JoinAsk<'a> {
     pub boot: Boot,
     /// Whether the host votes but runs no actors.
     pub witness: bool,
-    /// Further data, which only the two agents interpret.
-    pub details: Vec<u8>,
     /// The time limit for the whole exchange.
     pub within: Duration,
 }
@@ -79,8 +77,6 @@ pub struct Joined {
     pub roots: Vec<Certificate>,
     /// The hosts to contact.
     pub hosts: Vec<JoinHost>,
-    /// Further data, which only the two agents interpret.
-    pub details: Vec<u8>,
 }
 
 impl Joined {
@@ -234,7 +230,6 @@ fn request(ask: &JoinAsk<'_>, binding: &[u8; 32]) -> Result<JoinRequest, TlsErro
         boot: ask.boot,
         role: ask.credentials.role(),
         witness: ask.witness,
-        details: ask.details.clone(),
         proof: Proof::Key { signature: Vec::new() },
     };
     let transcript = request.transcript(binding);
@@ -264,5 +259,5 @@ fn accept(grant: super::JoinGrant, key: &NodeKey, root: &Certificate) -> Result<
             identity.convention()
         ));
     }
-    Ok(Joined { convention: grant.convention, leaf, roots, hosts: grant.hosts, details: grant.details })
+    Ok(Joined { convention: grant.convention, leaf, roots, hosts: grant.hosts })
 }

@@ -5,8 +5,8 @@ use crate::{BoxFuture, join::JoinGrant, tls::PublicKey};
 use odeon_protocol::{
     control::encode,
     directory::{Joiner, TokenId},
-    level::JoinDetails,
     limits::{HOST_NAME_BYTES_MAX, JOIN_REQUEST_BYTES_MAX},
+    migrate::LAST_LEVEL,
 };
 use serde::{Deserialize, Serialize};
 use std::{net::SocketAddr, sync::Arc, time::Duration};
@@ -47,7 +47,7 @@ impl JoinAttempt {
             boot: request.boot,
             role: request.role,
             witness: request.witness,
-            level: JoinDetails::read(&request.details).level,
+            level: LAST_LEVEL,
         };
         Ok((key, joiner))
     }

@@ -27,8 +27,6 @@ pub struct JoinRequest {
     pub role: Role,
     /// Whether the host votes but runs no actors.
     pub witness: bool,
-    /// Further data, which only the two agents interpret. See [`JoinDetails`](odeon_protocol::level::JoinDetails).
-    pub details: Vec<u8>,
     /// The proof that the host may join.
     pub proof: Proof,
 }
@@ -36,10 +34,8 @@ pub struct JoinRequest {
 impl JoinRequest {
     /// Returns the bytes that the proof covers, which are the connection's binding and everything that is requested.
     pub(super) fn transcript(&self, binding: &[u8; 32]) -> Vec<u8> {
-        let unproven = (
-            (binding, self.protocol, &self.request, &self.name, &self.address),
-            (self.boot, self.role, self.witness, &self.details),
-        );
+        let unproven =
+            ((binding, self.protocol, &self.request, &self.name, &self.address), (self.boot, self.role, self.witness));
         // Serializing these types into memory cannot fail.
         postcard::to_stdvec(&unproven).unwrap_or_default()
     }
@@ -84,8 +80,6 @@ pub struct JoinGrant {
     pub roots: Vec<Vec<u8>>,
     /// The hosts to contact.
     pub hosts: Vec<JoinHost>,
-    /// Further data, which only the two agents interpret.
-    pub details: Vec<u8>,
 }
 
 /// A host that a new member can contact.
@@ -181,20 +175,13 @@ mod tests {
             boot: Boot(5),
             role: Role::Member,
             witness: false,
-            details: vec![9],
             proof: Proof::Token { id: TokenId(0xfeed), tag: [7; 32] },
         }
     }
 
     fn grant() -> JoinGrant {
         let host = JoinHost { node: NodeId(0xabcd), name: "eu-2".into(), address: "10.0.0.2:7700".into() };
-        JoinGrant {
-            convention: ConventionId(3),
-            leaf: vec![1],
-            roots: vec![vec![2]],
-            hosts: vec![host],
-            details: vec![],
-        }
+        JoinGrant { convention: ConventionId(3), leaf: vec![1], roots: vec![vec![2]], hosts: vec![host] }
     }
 
     fn hex(bytes: &[u8]) -> String {
@@ -236,7 +223,6 @@ mod tests {
             JoinRequest { boot: Boot(6), ..request() },
             JoinRequest { role: Role::Voter, ..request() },
             JoinRequest { witness: true, ..request() },
-            JoinRequest { details: vec![], ..request() },
         ];
         for other in changed {
             assert_ne!(other.transcript(&[4; 32]), transcript, "{other:?}");

@@ -275,33 +275,27 @@ fn clocks(hosts: &[HostReport]) -> Finding {
 
 fn versions(facts: &DoctorFacts) -> Finding {
     let what = "versions";
-    let mut runs: BTreeMap<(&str, u16), Vec<&str>> = BTreeMap::new();
-    runs.entry((&facts.version, facts.feature_level)).or_default().push(&facts.host);
+    let mut runs: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    runs.entry(&facts.version).or_default().push(&facts.host);
     for host in &facts.hosts {
-        if let (Some(version), Some(level)) = (&host.version, host.feature_level) {
-            runs.entry((version, level)).or_default().push(&host.name);
+        if let Some(version) = &host.version {
+            runs.entry(version).or_default().push(&host.name);
         }
     }
     let known: usize = runs.values().map(Vec::len).sum();
     let all = facts.hosts.iter().filter(|host| host.asked).count() + facts.not_asked + 1;
     // These hosts respond, but did not report a version.
-    let older = facts.hosts.iter().filter(|host| host.asked && host.silence.is_none() && host.version.is_none());
-    let older: Vec<&str> = older.map(|host| host.name.as_str()).collect();
-    if runs.len() == 1 && older.is_empty() {
+    let starting = facts.hosts.iter().filter(|host| host.asked && host.silence.is_none() && host.version.is_none());
+    let starting: Vec<&str> = starting.map(|host| host.name.as_str()).collect();
+    if runs.len() == 1 && starting.is_empty() {
         return Finding::good(what, format!("Odeon {} on {known} of {}", facts.version, many(all, "host")));
     }
-    let mut each: Vec<String> = runs
-        .iter()
-        .map(|((version, level), hosts)| format!("Odeon {version} (feature level {level}) on {}", hosts.join(", ")))
-        .collect();
-    if !older.is_empty() {
-        each.push(format!("unknown on {} (an older release, or still starting)", older.join(", ")));
+    let mut each: Vec<String> =
+        runs.iter().map(|(version, hosts)| format!("Odeon {version} on {}", hosts.join(", "))).collect();
+    if !starting.is_empty() {
+        each.push(format!("unknown on {} (still starting)", starting.join(", ")));
     }
-    let text = format!(
-        "{}. This is expected during a rolling upgrade. New features are unavailable until all hosts support them, so \
-         upgrade the oldest hosts",
-        each.join("; ")
-    );
+    let text = format!("{}. This is expected during a rolling upgrade. Upgrade the remaining hosts", each.join("; "));
     Finding::look(what, text)
 }
 

@@ -20,9 +20,9 @@ use crate::{
 use bytes::Bytes;
 use odeon_protocol::{
     Boot, NodeId,
+    appended::decode_known,
     control::encode,
     directory::Role,
-    level::decode_known,
     peer::{PeerReply, PeerRequest},
 };
 use odeon_sys::{clock::wall, task::boxed};

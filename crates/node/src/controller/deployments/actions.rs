@@ -28,7 +28,6 @@ use odeon_protocol::{
     activity::Discard,
     control::{FromAgent, Signal, TypeInfo},
     erase::CollectTree,
-    level::ROLLOUTS_LEVEL,
     peer::HostOrder,
     rollout::FailureMark,
 };
@@ -49,7 +48,7 @@ const POISONED_WAIT: Duration = Duration::from_secs(2);
 /// retried in that time, so the saved states are consulted too.
 async fn known_failures(convention: ConventionHandle, workflows: Workflows, deployment: String) -> Vec<FailureMark> {
     let (answers, poisoned) = tokio::join!(
-        convention.order_all(HostOrder::Failures(deployment), ROLLOUTS_LEVEL),
+        convention.order_all(HostOrder::Failures(deployment)),
         timeout(POISONED_WAIT, workflows.poisoned_actors())
     );
     let remembered = answers.iter().flat_map(|answer| Vec::<FailureMark>::deserialize(answer).unwrap_or_default());

@@ -5,7 +5,7 @@ use crate::host_query::HostQuery;
 use futures_util::future::join_all;
 use odeon_cluster::rebalance::{HotActor, LoadMoves, LoadObstacle, LoadPlan, LoadSurvey};
 use odeon_convention::ConventionHandle;
-use odeon_protocol::{NodeId, api::PlannedMoves, erase::CollectTree, level::QUERIES_LEVEL, peer::HostOrder};
+use odeon_protocol::{NodeId, api::PlannedMoves, erase::CollectTree, peer::HostOrder};
 use odeon_sys::clock::now;
 use serde::de::DeserializeOwned;
 use serde_json::json;
@@ -27,10 +27,8 @@ pub(super) struct LoadFindings {
     pub(super) unanswered: BTreeSet<NodeId>,
 }
 
-/// Returns `None` if the host does not answer, or is too old to know the query.
+/// Returns `None` if the host does not answer.
 async fn ask<T: DeserializeOwned>(convention: ConventionHandle, host: NodeId, query: HostQuery) -> Option<T> {
-    convention
-        .directory(|directory| directory.member(host).filter(|member| member.level >= QUERIES_LEVEL).map(drop))?;
     let order = HostOrder::Query(json!(query).to_string());
     serde_json::from_value(timeout(ANSWER_TIMEOUT, convention.order(host, order)).await.ok()?.ok()?).ok()
 }

@@ -7,7 +7,6 @@ use odeon_convention::{CALL_WAIT, CallError};
 use odeon_protocol::{
     Address, Direct, Reason,
     control::Refusal,
-    level::LIVE_LEVEL,
     peer::{PeerReply, PeerRequest},
 };
 use odeon_router::Why;
@@ -101,21 +100,16 @@ impl Controller {
             return self.on_troupe(TroupeEvent::ListMembers { troupe, reply: Box::new(reply) });
         }
         let convention = self.parts.convention.clone();
-        let level = convention.directory(|directory| directory.member(troupe.node).map(|host| host.level));
-        match level.filter(|_| !self.watched.is_dead(troupe.node, troupe.boot)) {
-            None => reply(Err(no_such_troupe(troupe))),
-            Some(..LIVE_LEVEL) => {
-                let text =
-                    format!("the troupe's host {} runs an older Odeon release", convention.host_name(troupe.node));
-                reply(Err(Refusal::new(Reason::Unsupported, text)));
-            }
-            Some(_) => self.answer(reply, async move {
-                match convention.call(troupe.node, PeerRequest::TroupeMembers(troupe), CALL_WAIT).await? {
-                    PeerReply::Troupe { members, .. } => Ok(members),
-                    PeerReply::Refused(why) => Err(why),
-                    other => Err(unexpected(&other)),
-                }
-            }),
+        let is_member = convention.directory(|directory| directory.member(troupe.node).is_some());
+        if !is_member || self.watched.is_dead(troupe.node, troupe.boot) {
+            return reply(Err(no_such_troupe(troupe)));
         }
+        self.answer(reply, async move {
+            match convention.call(troupe.node, PeerRequest::TroupeMembers(troupe), CALL_WAIT).await? {
+                PeerReply::Troupe { members, .. } => Ok(members),
+                PeerReply::Refused(why) => Err(why),
+                other => Err(unexpected(&other)),
+            }
+        });
     }
 }

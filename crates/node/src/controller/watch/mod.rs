@@ -176,9 +176,6 @@ impl Controller {
                     BootEnd::Superseded => "the cluster's name directory was recovered without this host",
                     BootEnd::OldCopy | BootEnd::VoterIsOldCopy => "the only voter has an old copy of its data",
                     BootEnd::Forked => "this host has changes that the running voters have lost",
-                    BootEnd::Outdated { .. } => {
-                        "this version of Odeon is too old for the features that the cluster now uses"
-                    }
                     _ => "this host is no longer a member of its cluster",
                 };
                 error!("stopping the agent: {why}");

@@ -4,7 +4,7 @@ use super::{AGREEMENT_TIMEOUT, ConventionWorld};
 use crate::convention::machine::SimulatedHost;
 use odeon_cluster::directory::{Joiner, Role};
 use odeon_node::{convention::admit_simulated, identity::Belonging};
-use odeon_protocol::{Boot, NodeId, Time, erase::boxed, level::FEATURE_LEVEL};
+use odeon_protocol::{Boot, NodeId, Time, erase::boxed, migrate::LAST_LEVEL};
 use parking_lot::Mutex;
 use std::{sync::Arc, time::Duration};
 
@@ -96,7 +96,7 @@ impl ConventionWorld {
             boot: Boot(1),
             role: Role::Voter,
             witness: false,
-            level: FEATURE_LEVEL,
+            level: LAST_LEVEL,
         };
         let answer = AdmissionAnswer::default();
         let outcome = answer.clone();

@@ -140,7 +140,6 @@ async fn protocol_version_mismatch_is_reported() {
         address: String::new(),
         boot: Boot(1),
         witness: false,
-        details: Vec::new(),
         within: super::common::TIMEOUT,
     };
     assert_eq!(soon(join(address, ask)).await.unwrap_err(), JoinError::OtherVersion { address });

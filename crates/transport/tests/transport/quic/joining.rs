@@ -62,7 +62,6 @@ impl Registry {
             leaf: leaf.to_vec(),
             roots: vec![self.authority.certificate().to_vec()],
             hosts: vec![JoinHost { node: joiner.node, name: joiner.name, address: joiner.address }],
-            details: attempt.request.details.clone(),
         })
     }
 }
@@ -115,7 +114,6 @@ impl Setup {
             address: "10.0.0.1:7700".into(),
             boot: Boot(5),
             witness: false,
-            details: vec![1, 2, 3],
             within: Duration::from_secs(10),
         }
     }
@@ -135,7 +133,6 @@ async fn valid_token_admits_a_member() {
     let joined = setup.try_token(&setup.token(Role::Voter, None)).await.unwrap();
     assert_eq!(joined.convention, setup.authority.convention());
     assert_eq!((joined.hosts[0].name.as_str(), joined.hosts[0].node), ("eu-1", setup.key.node()));
-    assert_eq!(joined.details, [1, 2, 3]);
     let attempt = setup.registry.attempts.lock().unwrap().pop().unwrap();
     let (_, joiner) = attempt.joiner().unwrap();
     assert_eq!((joiner.boot, joiner.role, joiner.address.as_str()), (Boot(5), Role::Voter, "10.0.0.1:7700"));

@@ -10,21 +10,13 @@ fn well(name: &str) -> HostReport {
         asked: true,
         silence: None,
         version: Some("0.1.0".into()),
-        feature_level: Some(1),
         clock: Some(ClockReport { ahead_us: 400, round_trip_us: 300 }),
     }
 }
 
 fn silent(name: &str, state: &str) -> HostReport {
     let silence = Silence { why: "no reply within 5s".into(), dials: 3, seconds: 14 };
-    HostReport {
-        state: state.into(),
-        silence: Some(silence),
-        version: None,
-        feature_level: None,
-        clock: None,
-        ..well(name)
-    }
+    HostReport { state: state.into(), silence: Some(silence), version: None, clock: None, ..well(name) }
 }
 
 fn dialled(by: &str, failed: Option<&str>) -> DialBack {
@@ -36,7 +28,6 @@ fn facts() -> DoctorFacts {
     DoctorFacts {
         host: "h1".into(),
         version: "0.1.0".into(),
-        feature_level: 1,
         leader: Some("h2".into()),
         listens_on: "0.0.0.0:7400".into(),
         address: "h1:7400".into(),
@@ -121,14 +112,7 @@ fn no_reply_from_any_host_suggests_a_local_firewall() {
 
 #[test]
 fn hosts_that_were_not_asked_are_counted() {
-    let left_out = HostReport {
-        state: "down".into(),
-        asked: false,
-        version: None,
-        feature_level: None,
-        clock: None,
-        ..well("h9")
-    };
+    let left_out = HostReport { state: "down".into(), asked: false, version: None, clock: None, ..well("h9") };
     let facts = DoctorFacts { hosts: vec![well("h2"), left_out], not_asked: 40, ..facts() };
     check(&facts, &[("host", &["h9 at h9:7400 is down"])]);
     assert_eq!(text_of(&facts, "udp"), "1 of 41 other hosts responded: h2 (40 not checked)");
@@ -173,16 +157,16 @@ fn clock_skew_is_reported_with_its_direction() {
 
 #[test]
 fn differing_versions_are_reported() {
-    let newer = HostReport { version: Some("0.2.0".into()), feature_level: Some(2), ..well("h3") };
-    let parts = ["Odeon 0.1.0 (feature level 1) on h1, h2;", "Odeon 0.2.0 (feature level 2) on h3.", "upgrade"];
+    let newer = HostReport { version: Some("0.2.0".into()), ..well("h3") };
+    let parts = ["Odeon 0.1.0 on h1, h2;", "Odeon 0.2.0 on h3.", "upgrade"];
     check(&DoctorFacts { hosts: vec![well("h2"), newer], ..facts() }, &[("versions", &parts)]);
 }
 
 #[test]
-fn a_host_that_does_not_know_the_request_runs_an_older_release() {
-    let older = HostReport { version: None, feature_level: None, clock: None, ..well("h3") };
-    let parts = ["Odeon 0.1.0 (feature level 1) on h1, h2;", "unknown on h3 (an older release", "upgrade"];
-    check(&DoctorFacts { hosts: vec![well("h2"), older], ..facts() }, &[("versions", &parts)]);
+fn a_host_without_a_version_is_reported() {
+    let starting = HostReport { version: None, clock: None, ..well("h3") };
+    let parts = ["Odeon 0.1.0 on h1, h2;", "unknown on h3 (still starting", "upgrade"];
+    check(&DoctorFacts { hosts: vec![well("h2"), starting], ..facts() }, &[("versions", &parts)]);
 }
 
 #[test]
