@@ -9,7 +9,7 @@ use crate::{
     host_query::{HostQuery, PlannedStop, StopScope},
     observe::host::LocalWorkers,
 };
-use odeon_cluster::{Directory, HostView, Liveness};
+use odeon_cluster::{HostView, Liveness};
 use odeon_convention::ConventionHandle;
 use odeon_protocol::{
     Address, NodeId, Reason, Serial, WorkerId,

@@ -22,7 +22,7 @@ use crate::{
     address::{Address, Direct},
     counts::Counts,
     dead_letter::DeadLetter,
-    deployment::{ShapeSample, StateTrial},
+    deployment::{StateTrial, WorkerDescription},
     host::HostInfo,
     id::{Boot, ConventionId, NodeId, Serial, WorkerId},
     reason::{ExitCause, Reason},
@@ -189,15 +189,8 @@ pub enum ToAgent {
     Described {
         /// Copied from the request.
         request: u64,
-        /// A sample of everything that the worker's types serialize.
-        samples: Vec<ShapeSample>,
-    },
-    /// The answer to [`FromAgent::Compare`].
-    Compared {
-        /// Copied from the request.
-        request: u64,
-        /// The type and field of the first sample that the worker cannot read, and the reason.
-        unfit: Option<String>,
+        /// The worker's types.
+        description: WorkerDescription,
     },
     /// The worker's types that set `idle`. It is sent once, at launch.
     IdleTypes(Vec<String>),
@@ -416,13 +409,6 @@ pub enum FromAgent {
     Describe {
         /// Echoed in the reply.
         request: u64,
-    },
-    /// Check whether the worker's types can read these samples. Answered by [`ToAgent::Compared`].
-    Compare {
-        /// Echoed in the reply.
-        request: u64,
-        /// The samples of another version.
-        samples: Vec<ShapeSample>,
     },
     /// A worker that was staged begins to serve.
     Serve,

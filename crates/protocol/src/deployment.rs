@@ -168,43 +168,13 @@ pub enum StateTrial {
     NeedsStart,
 }
 
-/// A value that one version of an actor type serializes, with which another version checks its compatibility.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct ShapeSample {
-    /// The actor type.
-    pub type_name: Arc<str>,
-    /// The kind of value.
-    pub kind: SampleKind,
-    /// Its shape. For a state, it is the saved form, with or without values.
-    pub bytes: StateBytes,
-}
-
-/// The kind of value in a [`ShapeSample`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum SampleKind {
-    /// The message with that type id.
-    Message(u64),
-    /// Its reply.
-    Reply(u64),
-    /// The actor's arguments.
-    Args,
-    /// Its state.
-    State,
-}
-
-/// The type name of the [`ShapeSample`] whose bytes are the worker's [`TypeDescription`]s. It travels among the samples because
-/// earlier agents ignore an unknown type, and earlier workers would not understand a new request.
-pub const DESCRIPTIONS: &str = "odeon:descriptions";
-
-/// The type name of the [`ShapeSample`] whose bytes are the [`WorkerDetails`]. It is optional, and comes
-/// directly before [`DESCRIPTIONS`], which earlier agents expect to be last.
-pub const DETAILS: &str = "odeon:details";
-
-/// The parts of a worker's description that earlier releases do not have.
+/// A worker's actor types, for the review of a new build.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct WorkerDetails {
-    /// The values of each actor type.
-    pub types: BTreeMap<String, Vec<ValueDetails>>,
+pub struct WorkerDescription {
+    /// The types.
+    pub types: Vec<TypeDescription>,
+    /// The values of each type, by its name.
+    pub details: BTreeMap<String, Vec<ValueDetails>>,
     /// Whether advice about the types should be in Python.
     pub is_python: bool,
 }

@@ -30,8 +30,6 @@ pub enum FailureDetail<'a> {
     UnknownRequest,
     /// No quorum of the voters is reachable. Other failures with [`Reason::NoQuorum`] contain their own advice.
     QuorumUnreachable,
-    /// The reader of a value lacks one of its enum variants.
-    MissingVariant,
     /// The JSON of a message is `null`, but its type has fields.
     NullBody,
     /// A stream was aborted together with the actor that produced it.
@@ -78,7 +76,6 @@ impl<'a> FailureDetail<'a> {
             Reason::NoQuorum if text.contains(QUORUM_UNREACHABLE) || text.contains(EARLIER_QUORUM_UNREACHABLE) => {
                 Some(Self::QuorumUnreachable)
             }
-            Reason::Decode if text.contains("there is no variant") => Some(Self::MissingVariant),
             Reason::ActorStopped if text.ends_with(STREAM_INTERRUPTED) => Some(Self::StreamInterrupted),
             // These words are serde's too.
             _ if text.contains("invalid type: null") => Some(Self::NullBody),
@@ -116,7 +113,7 @@ mod tests {
     use crate::operator::OperatorCommand;
 
     /// Texts that released agents and workers send. They are spelled out, so that a changed constant fails the test.
-    const GOLDEN: [(Reason, &str, FailureDetail<'_>); 12] = [
+    const GOLDEN: [(Reason, &str, FailureDetail<'_>); 11] = [
         (Reason::ActorStopped, "shop.feed/a stopped or moved before the stream was complete", StreamInterrupted),
         (
             Reason::Unsupported,
@@ -135,7 +132,6 @@ mod tests {
             QuorumUnreachable,
         ),
         (Reason::NoQuorum, "no majority of the voters is reached: `odeon doctor` says why", QuorumUnreachable),
-        (Reason::Decode, "shop.Pay: there is no variant `Cash` here", MissingVariant),
         (Reason::Decode, "invalid type: null, expected struct Add at line 1 column 4", NullBody),
         (
             Reason::StartFailed,

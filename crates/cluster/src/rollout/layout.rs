@@ -15,9 +15,6 @@ use odeon_protocol::{
     },
 };
 
-/// A version, and the type as which it reads a value.
-pub(super) type Reader<'a> = (&'a WorkerSchema, &'a Shape);
-
 /// The analysis of one layout.
 #[derive(Debug, Default)]
 pub(super) struct Layout {
@@ -33,21 +30,20 @@ pub(super) struct Layout {
     new: Vec<Comparison>,
     old: Vec<Comparison>,
     incompatible: Option<String>,
-    /// Whether the running version may have an `upgrade_from` that it cannot describe.
-    may_hide_upgrade: bool,
 }
 
 /// How one version reads a state.
 struct Reading<'a> {
     schema: &'a StateSchema,
-    /// The state's fields, as that version sees them.
+    /// The state's fields.
     saved: Vec<ShapeField>,
     route: Result<Route, String>,
 }
 
 impl<'a> Reading<'a> {
     fn new(worker: &'a WorkerSchema, type_name: &str, saved: &[ShapeField]) -> Option<Self> {
-        let (schema, saved) = (worker.types.get(type_name)?.state.as_ref()?, worker.view_fields(saved));
+        let schema = worker.types.get(type_name)?.state.as_ref()?;
+        let saved = saved.to_vec();
         Some(Self { route: first_route(schema, &saved).map(|(route, _)| route), schema, saved })
     }
 
@@ -150,14 +146,12 @@ impl Layout {
         type_name: &str,
         saved: &[ShapeField],
     ) -> Self {
-        let may_hide_upgrade = old.is_some_and(|old| old.is_legacy) && !new.is_legacy;
         let old = old.and_then(|old| Reading::new(old, type_name, saved));
         let Some(new) = Reading::new(new, type_name, saved) else { return Self::default() };
         let mut layout = Self {
             new: new.comparisons(),
             old: old.as_ref().map(Reading::comparisons).unwrap_or_default(),
             incompatible: new.route.clone().err(),
-            may_hide_upgrade,
             ..Self::default()
         };
         let bytes = |fields: &[ShapeField]| Shape::Struct(fields.to_vec()).to_bytes();
@@ -173,34 +167,34 @@ impl Layout {
     }
 
     pub(super) fn of_args(old: Option<&WorkerSchema>, new: &WorkerSchema, type_name: &str, written: &Shape) -> Self {
-        let [old, new] = [old, Some(new)].map(|worker| Some((worker?, &worker?.types.get(type_name)?.args)));
+        let [old, new] = [old, Some(new)].map(|worker| Some(&worker?.types.get(type_name)?.args));
         Self::of_value(old, new, written)
     }
 
-    pub(super) fn of_row(old: Option<Reader<'_>>, new: Reader<'_>, written: &Shape) -> Self {
-        let is_covered = old.is_some_and(|(_, shape)| shape.to_bytes() == written.to_bytes());
+    pub(super) fn of_row(old: Option<&Shape>, new: &Shape, written: &Shape) -> Self {
+        let is_covered = old.is_some_and(|shape| shape.to_bytes() == written.to_bytes());
         Self { is_covered, ..Self::of_value(old, Some(new), written) }
     }
 
-    fn of_value(old: Option<Reader<'_>>, new: Option<Reader<'_>>, written: &Shape) -> Self {
-        let compare = |(worker, own): Reader<'_>| Comparison::of_whole(&worker.view(written.clone()), own);
+    fn of_value(old: Option<&Shape>, new: Option<&Shape>, written: &Shape) -> Self {
+        let compare = |own| Comparison::of_whole(written, own);
         let mut layout = Self { old: old.map(compare).and_then(Result::ok).into_iter().collect(), ..Self::default() };
         match new.map(compare) {
             Some(Ok(found)) => layout.new.push(found),
             found => layout.incompatible = found.and_then(Result::err),
         }
         layout.find_new_changes(|_| false);
-        if let Some(((_, old), (_, new))) = old.zip(new) {
+        if let Some((old, new)) = old.zip(new) {
             layout.list_misplaced([written, old, new]);
         }
         layout
     }
 
     /// Returns the severity, the finding and the detail for one value.
-    pub(super) fn check(&self, values: &[Vec<u8>], is_legacy: bool) -> Option<(Severity, &'static str, String)> {
+    pub(super) fn check(&self, values: &[Vec<u8>]) -> Option<(Severity, &'static str, String)> {
         let misfit = match outcome(&self.new, values) {
             Some(outcome) => outcome.err()?,
-            None => Misfit::Unreadable(self.incompatible.clone().filter(|_| !is_legacy)?),
+            None => Misfit::Unreadable(self.incompatible.clone()?),
         };
         let was_affected =
             |is: fn(&Misfit) -> bool| outcome(&self.old, values).is_some_and(|old| old.as_ref().is_err_and(is));
@@ -234,8 +228,7 @@ impl Layout {
             }
             _ => is_dropped(change) && self.was_dropped(&change.source),
         };
-        let is_known = !self.may_hide_upgrade || suspected_renames(old).is_empty();
-        changes.retain(|change| !(is_known && is_old(change) || is_dropped(change) && is_purged(&change.source)));
+        changes.retain(|change| !(is_old(change) || is_dropped(change) && is_purged(&change.source)));
         self.new_changes = changes;
     }
 

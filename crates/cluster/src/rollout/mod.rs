@@ -14,10 +14,8 @@
 //! | `rows` | the same for the rows of tables |
 //! | `stored_messages` | the same for waiting reminders and deliveries, if no running version can be compared |
 //! | `upgrades` | the results of running the new version's upgrades on the stored states |
-//! | `downgrade` | the stored states that a worker of an earlier release cannot handle |
 
 mod details;
-mod downgrade;
 #[cfg(feature = "agent")]
 mod duty;
 #[cfg(feature = "agent")]
@@ -56,7 +54,7 @@ pub use health::{CrashLog, Failure};
 pub use host::{BuildState, Census, Evacuate, HostRollout, HostStatus, ProcessState, RolloutAction, RolloutEvent};
 #[cfg(feature = "agent")]
 pub use interpreter::BuildHosts;
-pub use plan::{Direction, Plan, Question};
+pub use plan::Plan;
 #[cfg(feature = "agent")]
 pub use removed::RemovedTypes;
 pub use renames::RenameRule;

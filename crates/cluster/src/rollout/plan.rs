@@ -5,8 +5,6 @@ use super::{
     schema::{MessageSchema, TypeSchema, WorkerSchema},
 };
 use odeon_protocol::{
-    FailureDetail, Reason,
-    deployment::{SampleKind, ShapeSample},
     rollout::{PlanItem, RolloutTerms, Severity},
     shape::{
         ChangeKind, Comparison, Fit, Plain, Route, Shape, ShapeChange, ShapeField, StateSchema, suspected_renames,
@@ -21,27 +19,17 @@ const ITEMS_MAX: usize = 500;
 #[derive(Clone, Debug, Default)]
 pub struct Plan {
     items: BTreeSet<PlanItem>,
-    questions: Vec<Question>,
     /// Whether the running version could drop or change a value that the new one has stored.
     pub(super) is_revert_lossy: bool,
 }
 
 /// Which version reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Direction {
+enum Direction {
     /// The new version reads what was written before.
     Forward,
     /// The running version reads what the new one writes.
     Back,
-}
-
-/// Only a worker of an earlier release can tell whether it reads this sample.
-#[derive(Clone, Debug)]
-pub struct Question {
-    /// Which worker is asked.
-    pub direction: Direction,
-    /// What it is asked to read.
-    pub sample: ShapeSample,
 }
 
 /// How a value is used. It decides what a difference means.
@@ -61,7 +49,7 @@ impl Plan {
         let mut plan = Self::default();
         for (name, before) in &old.types {
             match new.types.get(name) {
-                Some(after) => TypeComparison { plan: &mut plan, name, old, new }.run(before, after),
+                Some(after) => TypeComparison { plan: &mut plan, name, is_python: new.is_python }.run(before, after),
                 None => plan.add(Severity::Note, format!("the type {name}"), "it is removed"),
             }
         }
@@ -69,15 +57,6 @@ impl Plan {
             plan.add(Severity::Note, format!("the type {name}"), "it is added");
         }
         super::details::compare(&mut plan, old, new);
-        for (reader, writer, direction) in [(new, old, Direction::Forward), (old, new, Direction::Back)] {
-            let is_new = |sample: &&ShapeSample| {
-                let is_durable = reader.types.get(&*sample.type_name).is_some_and(|of| of.state.is_some());
-                reader.is_legacy && !reader.samples.contains(sample) && (is_durable || sample.kind != SampleKind::State)
-            };
-            plan.questions.extend(
-                writer.samples.iter().filter(is_new).map(|sample| Question { direction, sample: sample.clone() }),
-            );
-        }
         plan
     }
 
@@ -88,26 +67,6 @@ impl Plan {
             // A condition for the rollback must not get lost, because an abort depends on it.
             let last = self.items.iter().rfind(|item| item.severity == Severity::Note).or(self.items.last()).cloned();
             self.items.retain(|item| Some(item) != last.as_ref());
-        }
-    }
-
-    pub(super) fn ask(&mut self, question: Question) {
-        self.questions.push(question);
-    }
-
-    /// Takes the questions for workers of an earlier release. Each refusal goes to [`Self::refused`].
-    pub fn take_questions(&mut self) -> Vec<Question> {
-        std::mem::take(&mut self.questions)
-    }
-
-    /// Records that a worker of an earlier release cannot read a sample.
-    pub fn refused(&mut self, question: &Question, why: &str) {
-        // Such a worker also refuses the differences that depend on the values, and the plan already has those.
-        let is_new_reply =
-            matches!(question.sample.kind, SampleKind::Reply(_)) && question.sample.bytes.0[..] == [Plain::Unit as u8];
-        if FailureDetail::of(Reason::Decode, why) != Some(FailureDetail::MissingVariant) && !is_new_reply {
-            let (subject, why) = why.split_once(": ").unwrap_or(("a value", why));
-            self.unreadable(question.direction, subject, why);
         }
     }
 
@@ -183,8 +142,7 @@ pub(super) fn time_of_loss(fields: &[ShapeField], path: &str) -> &'static str {
 struct TypeComparison<'a> {
     plan: &'a mut Plan,
     name: &'a str,
-    old: &'a WorkerSchema,
-    new: &'a WorkerSchema,
+    is_python: bool,
 }
 
 impl TypeComparison<'_> {
@@ -258,9 +216,9 @@ impl TypeComparison<'_> {
             );
             return self.plan.add(Severity::Note, subject, text);
         }
-        let is_renamed = match Comparison::of_whole(&self.new.view(before.clone()), after) {
+        let is_renamed = match Comparison::of_whole(before, after) {
             Ok(found) => self.forward(subject, usage, &[], found.changes),
-            Err(why) if usage == Usage::Args && self.new.is_python => {
+            Err(why) if usage == Usage::Args && self.is_python => {
                 let advice = "Keep the parameters of `__init__`, and send a new value in a message. A dataclass among them can get new fields";
                 return self.plan.unreadable(Direction::Forward, subject, &format!("{why}. {advice}"));
             }
@@ -269,7 +227,7 @@ impl TypeComparison<'_> {
         if matches!(usage, Usage::Message | Usage::Task | Usage::Reply) && !is_renamed {
             self.check_fingerprints(subject, before, after);
         }
-        match Comparison::of_whole(&self.old.view(after.clone()), before) {
+        match Comparison::of_whole(after, before) {
             Ok(found) => self.back(subject, usage, is_renamed, &found.changes),
             Err(why) => self.plan.unreadable(Direction::Back, subject, &why),
         }
@@ -298,10 +256,9 @@ impl TypeComparison<'_> {
     }
 
     fn state(&mut self, subject: &str, before: &StateSchema, after: &StateSchema) {
-        let saved = self.new.view_fields(&before.own);
-        let (route, is_renamed) = match first_route(after, &saved) {
-            Ok((route, found)) => (route, self.forward(subject, Usage::State(after), &saved, found.changes)),
-            Err(_) if self.new.is_legacy => return,
+        let saved = &before.own;
+        let (route, is_renamed) = match first_route(after, saved) {
+            Ok((route, found)) => (route, self.forward(subject, Usage::State(after), saved, found.changes)),
             Err(why) => {
                 return self.plan.unreadable(
                     Direction::Forward,
@@ -311,12 +268,11 @@ impl TypeComparison<'_> {
             }
         };
         self.check_upgrades(subject, before, after, route);
-        match first_route(before, &self.old.view_fields(&after.own)) {
+        match first_route(before, &after.own) {
             Ok((Route::Direct, _)) if route != Route::Direct => {
                 self.plan.unreadable(Direction::Back, subject, "it has no `upgrade_from` that undoes the conversion");
             }
             Ok((_, found)) => self.back(subject, Usage::State(before), is_renamed, &found.changes),
-            Err(_) if self.old.is_legacy => {}
             Err(why) => self.plan.unreadable(Direction::Back, subject, &why),
         }
     }
@@ -334,7 +290,7 @@ impl TypeComparison<'_> {
         {
             self.plan.add(Severity::Incompatible, subject, why);
         }
-        if after.upgrades.contains(&after.own) && !before.upgrades.contains(&after.own) && !self.old.is_legacy {
+        if after.upgrades.contains(&after.own) && !before.upgrades.contains(&after.own) {
             let text = "its `upgrade_from` would never apply, because the earlier type has the same fields. Rename the field whose meaning changes";
             self.plan.add(Severity::DataLoss, subject, text);
         }

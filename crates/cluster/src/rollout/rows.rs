@@ -111,8 +111,8 @@ impl RowScan<'_> {
     }
 
     fn layout(&self, written: &Shape) -> Layout {
-        let old = self.old.as_ref().map(|old| (old.worker, old.shape));
-        Layout::of_row(old, (self.new.worker, self.new.shape), written).with_renames(self.rule)
+        let old = self.old.as_ref().map(|old| old.shape);
+        Layout::of_row(old, self.new.shape, written).with_renames(self.rule)
     }
 
     /// Notes what happens to every row with this schema.
@@ -134,7 +134,7 @@ impl RowScan<'_> {
 
     fn check(&self, written: &Shape, layout: &Layout, key: &Key, row: &Row) -> Vec<Found> {
         let name = || format!("{}, row {key}", self.pages.owner);
-        let misfit = layout.check(&[row.value.to_vec()], false);
+        let misfit = layout.check(&[row.value.to_vec()]);
         let misfit = misfit
             .map(|(severity, text, why)| ((severity, self.subject(), text.to_owned()), format!("{} ({why})", name())));
         let check_marks = |worker: &WorkerSchema| {

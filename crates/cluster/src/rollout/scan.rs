@@ -5,9 +5,8 @@
 
 use super::{
     details::DetailScan,
-    downgrade::Downgrade,
     layout::Layout,
-    plan::{Direction, Plan, Question},
+    plan::Plan,
     renames::RenameRule,
     rows::{RowFindings, RowReader, RowScan},
     schema::WorkerSchema,
@@ -18,10 +17,10 @@ use super::{
 use crate::table::{Pages, StoredTable};
 use odeon_protocol::{
     control::Refusal,
-    deployment::{SampleKind, ShapeSample, StateTrial},
+    deployment::StateTrial,
     rollout::Severity,
     shape::{Route, SavedField, read_fields, split_args},
-    workflow::{UnixMillis, WorkflowRecord},
+    workflow::WorkflowRecord,
 };
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -74,10 +73,8 @@ pub struct StateScan<'a> {
     removed_messages: RemovedMessages<'a>,
     stored_messages: Vec<MessageScan<'a>>,
     details: DetailScan<'a>,
-    downgrade: Option<Downgrade<'a>>,
     layouts: BTreeMap<(String, bool, Vec<SavedField>), Layout>,
     findings: BTreeMap<(Severity, String, String), Affected>,
-    questions: Vec<Question>,
 }
 
 impl<'a> StateScan<'a> {
@@ -105,10 +102,8 @@ impl<'a> StateScan<'a> {
             removed_messages: old.map(|old| RemovedMessages::new(old, new)).unwrap_or_default(),
             details: DetailScan::new(old, new, is_mixed),
             stored_messages: Vec::new(),
-            downgrade: None,
             layouts: BTreeMap::new(),
             findings: BTreeMap::new(),
-            questions: Vec::new(),
         }
     }
 
@@ -124,12 +119,6 @@ impl<'a> StateScan<'a> {
         Self { returning, ..self }
     }
 
-    /// Also checks the states against the limits of an earlier release, if the new version was built with one.
-    #[must_use]
-    pub fn with_downgrade(self, now: UnixMillis) -> Self {
-        Self { downgrade: Downgrade::new(self.old, self.new, now), ..self }
-    }
-
     /// Also checks the messages that wait for the durable types which the running version lacks, as in a first deploy.
     #[must_use]
     pub fn with_stored_messages(self) -> Self {
@@ -142,10 +131,7 @@ impl<'a> StateScan<'a> {
     /// Returns whether the stored states have to be read.
     #[must_use]
     pub fn needs_states(&self) -> bool {
-        !self.state_types.is_empty()
-            || !self.removed_messages.is_empty()
-            || self.details.needs_states()
-            || self.downgrade.is_some()
+        !self.state_types.is_empty() || !self.removed_messages.is_empty() || self.details.needs_states()
     }
 
     /// Checks one stored state.
@@ -154,7 +140,7 @@ impl<'a> StateScan<'a> {
             && let Ok(mut fields) = read_fields(state)
         {
             let values: Vec<_> = fields.iter_mut().map(|field| std::mem::take(&mut field.value)).collect();
-            self.check(name, (type_name.to_owned(), true, fields), &values, state);
+            self.check(name, (type_name.to_owned(), true, fields), &values);
         }
         for (finding, example) in self.details.check_state(name, type_name, state) {
             self.add(finding, example);
@@ -170,9 +156,6 @@ impl<'a> StateScan<'a> {
             for MessageLoss { severity, subject, text } in losses {
                 self.add((severity, subject, text), name.to_owned());
             }
-        }
-        if let Some(text) = self.downgrade.as_ref().and_then(|downgrade| downgrade.check(type_name, state)) {
-            self.add((Severity::DataLoss, format!("the state of {type_name}"), text.to_owned()), name.to_owned());
         }
     }
 
@@ -225,11 +208,11 @@ impl<'a> StateScan<'a> {
             && let (Some(shape), value) = split_args(args)
         {
             let field = SavedField { shape: shape.to_vec(), ..SavedField::default() };
-            self.check(name, (type_name.to_owned(), false, vec![field]), &[value.to_vec()], shape);
+            self.check(name, (type_name.to_owned(), false, vec![field]), &[value.to_vec()]);
         }
     }
 
-    fn check(&mut self, name: &str, key: (String, bool, Vec<SavedField>), values: &[Vec<u8>], sample: &[u8]) {
+    fn check(&mut self, name: &str, key: (String, bool, Vec<SavedField>), values: &[Vec<u8>]) {
         let (type_name, is_state) = (key.0.clone(), key.1);
         if !self.layouts.contains_key(&key) {
             if self.layouts.len() >= LAYOUTS_MAX {
@@ -242,11 +225,6 @@ impl<'a> StateScan<'a> {
                 Layout::of_args(self.old, self.new, &type_name, &saved[0].shape)
             };
             self.layouts.insert(key.clone(), layout.with_renames(self.rule));
-            if self.new.is_legacy && self.questions.len() < LAYOUTS_MAX {
-                let kind = if is_state { SampleKind::State } else { SampleKind::Args };
-                let sample = ShapeSample { type_name: type_name.as_str().into(), kind, bytes: sample.to_vec().into() };
-                self.questions.push(Question { direction: Direction::Forward, sample });
-            }
         }
         let Some(layout) = self.layouts.get(&key) else { return };
         let mut found: Vec<_> =
@@ -254,9 +232,7 @@ impl<'a> StateScan<'a> {
         let revived = layout.revived.iter().filter(|_| !self.returning.contains(&type_name));
         found.extend(revived.map(|field| (Severity::DataLoss, describe_revived(field), name.to_owned())));
         found.extend(
-            layout
-                .check(values, self.new.is_legacy)
-                .map(|(severity, text, why)| (severity, text.to_owned(), format!("{name} ({why})"))),
+            layout.check(values).map(|(severity, text, why)| (severity, text.to_owned(), format!("{name} ({why})"))),
         );
         for (severity, text, example) in found {
             let subject = format!("the {} of {type_name}", if is_state { "state" } else { "arguments" });
@@ -277,7 +253,6 @@ impl<'a> StateScan<'a> {
             plan.add(severity, subject, affected.describe(&text));
         }
         self.trials.into_iter().for_each(|(type_name, trials)| trials.finish(&type_name, plan));
-        self.questions.into_iter().for_each(|question| plan.ask(question));
     }
 }
 

@@ -3,14 +3,10 @@
 use super::details::{Details, TypeDetails};
 use odeon_protocol::{
     advice::in_python_terms,
-    control::{TypeInfo, decode},
-    deployment::{
-        DESCRIPTIONS, DETAILS, DescribedShape, SampleKind, ShapeSample, StateDescription, TypeDescription, ValueRole,
-        WorkerDetails,
-    },
+    deployment::{DescribedShape, StateDescription, TypeDescription, ValueRole, WorkerDescription},
     erase::CollectTree,
     hash::fnv1a,
-    shape::{CONVERTED, SavedField, Shape, ShapeField, StateSchema, read_fields},
+    shape::{Shape, StateSchema},
     workflow::task_type_id,
 };
 use std::collections::BTreeMap;
@@ -19,12 +15,7 @@ use std::collections::BTreeMap;
 #[derive(Clone, Debug, Default)]
 pub struct WorkerSchema {
     pub(super) types: BTreeMap<String, TypeSchema>,
-    /// A worker of an earlier release describes only its shapes. It knows no aliases, and only it knows its defaults and upgrades.
-    pub(super) is_legacy: bool,
-    /// Such a worker sends no details.
-    pub(super) is_before_0_1_3: bool,
     pub(super) is_python: bool,
-    pub(super) samples: Vec<ShapeSample>,
 }
 
 #[derive(Clone, Debug)]
@@ -37,7 +28,6 @@ pub(super) struct TypeSchema {
     /// If this is unchanged, the stored states are read as before.
     pub(super) described_state: Option<StateDescription>,
     pub(super) messages: Vec<MessageSchema>,
-    /// A worker of an earlier release reports none.
     pub(super) details: TypeDetails,
 }
 
@@ -64,23 +54,15 @@ impl MessageSchema {
 }
 
 impl WorkerSchema {
-    /// Parses a worker's answer to the request to describe its types. `infos` are the types with which it has registered.
+    /// Parses a worker's answer to the request to describe its types.
     #[must_use]
-    pub fn new(mut samples: Vec<ShapeSample>, infos: &[TypeInfo]) -> Self {
-        let described = samples.pop_if(|sample| &*sample.type_name == DESCRIPTIONS);
-        let details = samples.pop_if(|sample| &*sample.type_name == DETAILS);
-        let is_before_0_1_3 = details.is_none();
-        let details = details.and_then(|sample| decode(&sample.bytes.0).ok()).unwrap_or_default();
-        match described.and_then(|sample| decode::<Vec<TypeDescription>>(&sample.bytes.0).ok()) {
-            Some(types) => Self { samples, is_before_0_1_3, ..Self::described(types) }.with_details(details),
-            None => {
-                let types = infos
-                    .iter()
-                    .map(|info| (info.name.clone(), TypeSchema::from_samples(info, &samples)))
-                    .collect_tree();
-                Self { types, is_legacy: true, is_before_0_1_3, is_python: false, samples }
-            }
+    pub fn new(WorkerDescription { types, mut details, is_python }: WorkerDescription) -> Self {
+        let mut schema = Self { is_python, ..Self::described(types) };
+        for (name, of) in &mut schema.types {
+            let values = details.remove(name).unwrap_or_default().into_iter();
+            of.details = values.map(|value| (value.role, Details::new(value))).collect_tree();
         }
+        schema
     }
 
     pub(super) fn described(types: Vec<TypeDescription>) -> Self {
@@ -88,15 +70,6 @@ impl WorkerSchema {
             types: types.into_iter().map(|of| (of.name.clone(), TypeSchema::new(of))).collect_tree(),
             ..Self::default()
         }
-    }
-
-    fn with_details(mut self, mut details: WorkerDetails) -> Self {
-        self.is_python = details.is_python;
-        for (name, of) in &mut self.types {
-            let values = details.types.remove(name).unwrap_or_default().into_iter();
-            of.details = values.map(|value| (value.role, Details::new(value))).collect_tree();
-        }
-        self
     }
 
     pub(super) fn details(&self, type_name: &str, role: ValueRole) -> Option<&Details> {
@@ -112,8 +85,6 @@ impl WorkerSchema {
     /// Adds the types of another worker.
     pub fn extend(&mut self, other: &Self) {
         self.types.extend(other.types.clone());
-        self.samples.extend(other.samples.clone());
-        self.is_legacy |= other.is_legacy;
     }
 
     /// Returns the stored name for each newer name of a renamed type.
@@ -123,22 +94,6 @@ impl WorkerSchema {
             .iter()
             .flat_map(|(name, of)| of.aliases.iter().map(|alias| (alias.clone(), name.clone())))
             .collect_tree()
-    }
-
-    /// Returns a written shape as this worker sees it.
-    pub(super) fn view(&self, shape: Shape) -> Shape {
-        if self.is_legacy { shape.without_aliases() } else { shape }
-    }
-
-    /// Returns saved fields as this worker sees them.
-    pub(super) fn view_fields(&self, fields: &[ShapeField]) -> Vec<ShapeField> {
-        let mut fields = StateSchema::fields_of(self.view(Shape::Struct(fields.to_vec())));
-        // It takes a marker for a field that it does not know, so the check must not recognize it either.
-        fields
-            .iter_mut()
-            .filter(|field| self.is_legacy && field.name.starts_with(CONVERTED))
-            .for_each(|field| field.name.push('?'));
-        fields
     }
 }
 
@@ -164,42 +119,6 @@ impl TypeSchema {
             state: state.as_ref().map(schema),
             described_state: state,
             details: TypeDetails::new(),
-            messages: messages.collect(),
-        }
-    }
-
-    fn from_samples(info: &TypeInfo, samples: &[ShapeSample]) -> Self {
-        let bytes = |kind| {
-            samples
-                .iter()
-                .find(|sample| *sample.type_name == info.name && sample.kind == kind)
-                .map(|sample| &sample.bytes.0[..])
-        };
-        let parse = |bytes: &[u8]| {
-            Shape::read_with_defaults(bytes, &mut |_| Some(DescribedShape::UNKNOWN_DEFAULT)).unwrap_or(Shape::Opaque(0))
-        };
-        let shape = |kind| parse(bytes(kind).unwrap_or_default());
-        let field = |saved: &SavedField| ShapeField::new(&*saved.name, parse(&saved.shape));
-        let state = bytes(SampleKind::State);
-        let messages = info.messages.iter().map(|of| MessageSchema {
-            name: of.name.clone(),
-            type_ids: vec![of.type_id],
-            shape: shape(SampleKind::Message(of.type_id)),
-            reply: shape(SampleKind::Reply(of.type_id)),
-            item: None,
-        });
-        let described = |bytes: &[u8]| DescribedShape { bytes: bytes.to_vec(), ..DescribedShape::default() };
-        Self {
-            aliases: Vec::new(),
-            details: TypeDetails::new(),
-            args: shape(SampleKind::Args),
-            parameters: Vec::new(),
-            state: state.map(|state| StateSchema {
-                own: read_fields(state).unwrap_or_default().iter().map(field).collect(),
-                ..StateSchema::default()
-            }),
-            described_state: state
-                .map(|state| StateDescription { own: described(state), ..StateDescription::default() }),
             messages: messages.collect(),
         }
     }

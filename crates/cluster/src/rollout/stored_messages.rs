@@ -105,7 +105,7 @@ impl<'a> MessageScan<'a> {
             return None;
         }
         let waiting = if handler.is_task() { "tasks" } else { "reminders and deliveries" };
-        let changes = match Comparison::of_whole(&self.build.view(written), &handler.shape) {
+        let changes = match Comparison::of_whole(&written, &handler.shape) {
             Ok(found) => found.changes,
             Err(why) => {
                 let text = format!("the {waiting} of the previous version cannot be read: {why}");
@@ -131,7 +131,6 @@ impl<'a> MessageScan<'a> {
         if self.before.is_some_and(|before| !before.contains_key(type_id)) {
             return None;
         }
-        let written = self.build.view(written);
         let is_successor = |handler: &MessageSchema| {
             let is_new = self.before.is_none_or(|before| !handler.type_ids.iter().any(|id| before.contains_key(id)));
             let keeps_all = |found: Comparison| found.changes.iter().all(|change| change.kind != ChangeKind::Dropped);

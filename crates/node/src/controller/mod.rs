@@ -403,10 +403,12 @@ impl Controller {
             ToAgent::MoveDeclined { serial } => self.on_move_declined(process, serial),
             ToAgent::Deleted { serial } => self.records.mark_deleted(process, serial),
             ToAgent::Unsaved(unsaved) => self.processes.unsaved_reported(process, unsaved),
-            ToAgent::Described { request: deployments::GATE_REQUEST, samples } => self.on_described(process, samples),
-            ToAgent::Described { request, .. }
-            | ToAgent::Compared { request, .. }
-            | ToAgent::TriedStates { request, .. } => self.deployments.questions.answered(process, request, message),
+            ToAgent::Described { request: deployments::GATE_REQUEST, description } => {
+                self.on_described(process, description)
+            }
+            ToAgent::Described { request, .. } | ToAgent::TriedStates { request, .. } => {
+                self.deployments.questions.answered(process, request, message)
+            }
             ToAgent::Activity(json) => self.on_activity(process, &json),
             ToAgent::QueryAnswer { request, .. } => self.inspector.questions.answered(process, request, message),
             ToAgent::Subscribe { request, topic } => self.topics.subscribe(process, request, topic),

@@ -8,7 +8,7 @@ use crate::{
 use odeon_cluster::{
     Directory, Liveness,
     directory::Command,
-    rollout::{Direction, Plan, RemovedTypes, RenameRule, RolloutDuty, StateScan, WorkerSchema},
+    rollout::{Plan, RemovedTypes, RenameRule, RolloutDuty, StateScan, WorkerSchema},
     states::ListedState,
     workflow::overflow::with_backlog,
 };
@@ -24,7 +24,6 @@ use odeon_protocol::{
 };
 use odeon_router::RouterHandle;
 use odeon_store::StateKeeper;
-use odeon_sys::clock::unix_millis;
 use parking_lot::Mutex;
 use std::{path::PathBuf, sync::Arc, time::Duration};
 use tokio::{
@@ -56,8 +55,6 @@ pub(crate) enum ReviewError {
     TypeRunsElsewhere { name: String, host: String },
     #[error("the new version did not describe its types")]
     NotDescribed,
-    #[error("the new version did not respond during the compatibility check")]
-    NotCompared,
     #[error("the stored states cannot be read: {0}. In an emergency, --force skips this check")]
     StatesUnreadable(Refusal),
     /// The plan is not acceptable under the operator's terms.
@@ -153,16 +150,10 @@ impl Review {
                 true => new.names().into_iter().collect(),
                 false => self.schemas.records().returning(&new),
             };
-            let scanned = self
-                .scan(
-                    &directory,
-                    scan.under(rule).returning(returning).with_stored_messages().with_downgrade(unix_millis()),
-                )
-                .await;
+            let scanned = self.scan(&directory, scan.under(rule).returning(returning).with_stored_messages()).await;
             self.state.lock().progress = None;
             scanned?.finish(&mut plan);
         }
-        self.ask_legacy_workers(&mut plan).await?;
         let unsaved = self.check_unsaved(&directory, &mut plan).await;
         let items = plan.items().map(|item| PlanItem { text: new.translate(&item.text), ..item.clone() });
         let items = items.chain(self.outdated.map(no_rollback_to)).collect();
@@ -295,40 +286,16 @@ impl Review {
         }
     }
 
-    async fn ask_legacy_workers(&self, plan: &mut Plan) -> Result<(), ReviewError> {
-        for question in plan.take_questions() {
-            let has_type =
-                |worker: &&Reviewed| worker.types.iter().any(|info| *info.name == *question.sample.type_name);
-            let (reader, within) = match question.direction {
-                Direction::Forward => (Some(&self.new), STOP_GRACE),
-                Direction::Back => (self.old.iter().find(has_type), OLD_WORKER_TIMEOUT),
-            };
-            let (Some(reader), samples) = (reader, vec![question.sample.clone()]) else { continue };
-            match self.ask(reader, within, |request| FromAgent::Compare { request, samples }).await {
-                Some(ToAgent::Compared { unfit, .. }) => unfit.iter().for_each(|why| plan.refused(&question, why)),
-                _ if question.direction == Direction::Forward => {
-                    return Err(ReviewError::NotCompared);
-                }
-                _ => plan.add(
-                    Severity::RollbackCondition,
-                    "the running version",
-                    "it does not respond, so a rollback may not be possible",
-                ),
-            }
-        }
-        Ok(())
-    }
-
     async fn schema(&self, worker: &Reviewed, within: Duration) -> Option<Arc<WorkerSchema>> {
         if worker.schema.is_some() {
             return worker.schema.clone();
         }
-        let ToAgent::Described { samples, .. } =
+        let ToAgent::Described { description, .. } =
             self.ask(worker, within, |request| FromAgent::Describe { request }).await?
         else {
             return None;
         };
-        Some(Arc::new(WorkerSchema::new(samples, &worker.types)))
+        Some(Arc::new(WorkerSchema::new(description)))
     }
 
     async fn ask(

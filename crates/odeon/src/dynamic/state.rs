@@ -137,10 +137,6 @@ impl StateAccess for DynamicState {
         instance(actor).tables()
     }
 
-    fn layout(&self) -> &StateLayout {
-        &self.layout
-    }
-
     fn shape(&self) -> ShapeWriter {
         self.ty.shape()
     }

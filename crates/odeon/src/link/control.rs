@@ -204,12 +204,8 @@ impl Link {
             FromAgent::Host(host) => system.hosts.known(*host),
             FromAgent::HostGone { node } => system.hosts.gone(node),
             FromAgent::Describe { request } => {
-                let samples = ActorType::describe_all(&system.kinds());
-                self.say(&ToAgent::Described { request, samples });
-            }
-            FromAgent::Compare { request, samples } => {
-                let unfit = samples.iter().find_map(|sample| system.kind(&sample.type_name)?.unfit(sample));
-                self.say(&ToAgent::Compared { request, unfit });
+                let description = ActorType::describe_all(&system.kinds());
+                self.say(&ToAgent::Described { request, description });
             }
             FromAgent::TryStates { request, type_name, states } => {
                 let link = self.clone();

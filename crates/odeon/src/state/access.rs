@@ -18,7 +18,6 @@ pub(crate) trait StateAccess: Send + Sync {
         Ok(())
     }
     fn tables(&self, actor: &dyn Any) -> Vec<RawTable>;
-    fn layout(&self) -> &StateLayout;
     fn shape(&self) -> ShapeWriter;
     /// See [`ValueDetails::defaults`](odeon_protocol::deployment::ValueDetails::defaults). Those of a Rust type are unknown, because `start` computes them.
     fn shown_defaults(&self) -> BTreeMap<String, String> {
@@ -78,10 +77,6 @@ impl<A: 'static, S: Keepable + 'static> StateAccess for KeptPart<A, S> {
         let mut found = Vec::new();
         (self.get)(actor_ref(actor)).list_tables(&mut found);
         found
-    }
-
-    fn layout(&self) -> &StateLayout {
-        &self.layout
     }
 
     fn shape(&self) -> ShapeWriter {

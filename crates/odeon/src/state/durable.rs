@@ -428,20 +428,6 @@ impl ErasedDurable {
         }
     }
 
-    /// Returns a saved state that has field names and schemas but no values.
-    pub(crate) fn sample(&self) -> Vec<u8> {
-        self.access.layout().sample()
-    }
-
-    /// Checks whether states with the same schema as `saved` can be loaded.
-    pub(crate) fn check(&self, saved: &[u8]) -> Result<(), LoadError> {
-        let saved: Vec<_> = read_fields(saved).map_err(LoadError::Corrupt)?.iter().map(SavedField::parsed).collect();
-        let route = self.schema.routes(&saved)[0];
-        let missing = if route == Route::Direct { vec![Vec::new(); self.schema.own.len()] } else { Vec::new() };
-        let conversion = self.schema.conversion(&saved, route, &missing);
-        conversion.and_then(|(conversion, _)| conversion.check_variants()).map_err(LoadError::Schema)
-    }
-
     /// Returns the types of the state, for the check of a deployment.
     pub(crate) fn describe(&self) -> StateDescription {
         StateDescription {

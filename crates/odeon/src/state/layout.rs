@@ -90,9 +90,4 @@ impl StateLayout {
         carried.iter().for_each(|field| append_field(&mut out, field, &field.value));
         out
     }
-
-    /// Returns a saved state without values.
-    pub(super) fn sample(&self) -> Vec<u8> {
-        self.write(&vec![Vec::new(); self.fields.len()], &[])
-    }
 }

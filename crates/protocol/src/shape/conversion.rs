@@ -79,27 +79,6 @@ impl Conversion {
         Self::between(written, own)
     }
 
-    /// Checks that the reader has every variant of the writer.
-    ///
-    /// # Errors
-    /// Names the first variant that it lacks.
-    pub fn check_variants(&self) -> Result<(), String> {
-        match self {
-            Self::Same | Self::Number(_) | Self::Skip(_) => Ok(()),
-            Self::IntoOption(inner) | Self::OutOfOption(inner) | Self::Option(inner) => inner.check_variants(),
-            Self::List(inner) | Self::Array(_, inner) | Self::Leading(inner) => inner.check_variants(),
-            Self::Map(entry) => entry.0.check_variants().and(entry.1.check_variants()),
-            Self::Tuple(items) => items.iter().try_for_each(Self::check_variants),
-            Self::Struct(steps) => steps.iter().try_for_each(|step| match step {
-                FieldStep::Read { name, conversion, .. } => {
-                    conversion.check_variants().map_err(|why| format!("field `{name}`: {why}"))
-                }
-                _ => Ok(()),
-            }),
-            Self::Enum(variants) => variants.iter().try_for_each(|variant| variant.as_ref()?.1.check_variants()),
-        }
-    }
-
     /// Returns the conversion for a value that other bytes may follow.
     ///
     /// # Errors

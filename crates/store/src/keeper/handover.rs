@@ -7,7 +7,7 @@ use crate::{observe, progress::Progress};
 use odeon_cluster::{
     Liveness,
     directory::{Command, Role},
-    states::{ReplicaCommand, ReplicaView, StoreHealth, majority},
+    states::{ReplicaCommand, ReplicaView, StoreHealth},
 };
 use odeon_convention::ConventionHandle;
 use odeon_protocol::{

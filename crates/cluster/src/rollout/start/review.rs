@@ -75,7 +75,7 @@ impl ChangedTypes {
             let only = |schema| WorkerSchema { types: [(name.clone(), schema)].into(), ..WorkerSchema::default() };
             let record = records.0.get(name).cloned();
             let old = record.as_ref().map(|record| record.in_place_of(schema)).map(only);
-            let new = WorkerSchema { is_legacy: build.is_legacy, is_python: build.is_python, ..only(schema.clone()) };
+            let new = WorkerSchema { is_python: build.is_python, ..only(schema.clone()) };
             ChangedType { name: name.clone(), record, old, new }
         });
         Self { types: changed.collect(), records: records.clone(), program: Some(build.names()) }

@@ -4,12 +4,10 @@ use crate::rollout::{Plan, RenameRule, StateScan, WorkerSchema};
 use odeon_protocol::{
     Address,
     deployment::{DescribedShape, MessageDescription, StateDescription, StateTrial, TypeDescription},
-    limits::STATE_BYTES_MAX,
     rollout::{RolloutTerms, Severity},
     shape::{Plain, SavedField, Shape, ShapeField, StateSchema, append_field, begin_state},
     workflow::{
-        Delivery, DeliveryId, Receipt, SentMessage, StoredMessage, StoredTask, StoredValue, TaskId, TaskOutcome,
-        WorkflowRecord,
+        Delivery, DeliveryId, SentMessage, StoredMessage, StoredTask, StoredValue, TaskId, TaskOutcome, WorkflowRecord,
     },
 };
 
@@ -262,16 +260,6 @@ fn a_dormant_state_has_to_mean_the_same_to_both_versions() {
 }
 
 #[test]
-fn an_upgrade_that_a_worker_of_an_earlier_release_may_have_is_not_dropped_silently() {
-    let (mut old, new, mut plan) = (with_state("euros"), with_state("euros"), Plan::default());
-    old.is_legacy = true;
-    let mut scan = StateScan::new(Some(&old), &new, true);
-    scan.check_state("t/key", "t", &saved(Shape::Struct(fields("cents", ' ')), &[vec![1]]));
-    scan.finish(&mut plan);
-    assert_worst(&plan, Severity::DataLoss, &["`cents`", "`euros`"]);
-}
-
-#[test]
 fn messages_whose_fingerprint_would_mislead_the_receiver_are_refused() {
     for (old, new, words) in [("a>b", "b", "keep its oldest name, `a`"), ("a#2>a a>b", "a>b a#2>a", "would be swapped")]
     {
@@ -358,27 +346,6 @@ fn removing_a_message_is_refused_while_a_state_holds_it() {
     assert_worst(&plan(&with_result, "t", 2), Severity::DataLoss, &["tasks", "some/key"]);
     for harmless in [plan(&reminding, "other", 2), plan(&delivering, "t", 1), plan(&WorkflowRecord::default(), "t", 2)]
     {
-        assert_eq!(harmless.items().next(), None);
-    }
-}
-
-#[test]
-fn a_return_to_an_earlier_release_is_refused_while_a_state_needs_the_current_one() {
-    let receipts = [(("t/sender".into(), DeliveryId { epoch: 1, number: 9 }), Receipt::default())].into();
-    let merged = WorkflowRecord { receipts, merged_until: 1000, ..WorkflowRecord::default() };
-    let plan = |releases: [bool; 2], bytes, now| {
-        let [old, new] = releases.map(|is_before_0_1_3| WorkerSchema { is_before_0_1_3, ..with_state("a") });
-        let (mut plan, mut scan) = (Plan::default(), StateScan::new(Some(&old), &new, false).with_downgrade(now));
-        assert_eq!(scan.needs_states(), releases == [false, true]);
-        let mut state = saved(Shape::Struct(fields("a", ' ')), &[vec![0; bytes]]);
-        merged.clone().append_to(&mut state);
-        scan.check_state("t/key", "t", &state);
-        scan.finish(&mut plan);
-        plan
-    };
-    assert_worst(&plan([false, true], 1, 999), Severity::DataLoss, &["twice", "two minutes", "t/key"]);
-    assert_worst(&plan([false, true], STATE_BYTES_MAX - 40, 1000), Severity::DataLoss, &["1 MiB", "t/key"]);
-    for harmless in [plan([false, true], 1, 1000), plan([false, false], 1, 999), plan([true, true], 1, 999)] {
         assert_eq!(harmless.items().next(), None);
     }
 }

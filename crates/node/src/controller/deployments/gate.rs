@@ -7,7 +7,7 @@ use crate::{
     observe::events::{EventLog, event},
 };
 use odeon_cluster::rollout::{WorkerSchema, start::Verdict};
-use odeon_protocol::{WorkerId, api::EventKind, control::FromAgent, deployment::ShapeSample};
+use odeon_protocol::{WorkerId, api::EventKind, control::FromAgent, deployment::WorkerDescription};
 use odeon_sys::clock::unix_now;
 use std::{sync::Arc, time::Duration};
 use tracing::{error, warn};
@@ -36,9 +36,9 @@ impl Controller {
         }
     }
 
-    pub(in crate::controller) fn on_described(&mut self, process: WorkerId, samples: Vec<ShapeSample>) {
+    pub(in crate::controller) fn on_described(&mut self, process: WorkerId, description: WorkerDescription) {
         let Some(worker) = self.processes.workers.get_mut(&process) else { return };
-        let schema = WorkerSchema::new(samples, &worker.types);
+        let schema = WorkerSchema::new(description);
         if !self.processes.gate.awaits_description(process) {
             worker.description = Description::Known(Arc::new(schema));
             return;

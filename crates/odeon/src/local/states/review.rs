@@ -121,7 +121,7 @@ impl LocalStates {
 }
 
 fn changed_types(records: &SchemaRecords, kind: &'static ActorType) -> ChangedTypes {
-    ChangedTypes::new(records, &WorkerSchema::new(ActorType::describe_all(&[kind]), &[]))
+    ChangedTypes::new(records, &WorkerSchema::new(ActorType::describe_all(&[kind])))
 }
 
 /// Returns the new records, and logs their problems.

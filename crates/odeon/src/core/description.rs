@@ -1,38 +1,22 @@
-//! Checks two versions of an actor type for compatibility before one replaces the other.
-//!
-//! Each version describes the data that it writes, and reports which of the other version's data it cannot read.
+//! Describes actor types, for the review of a new build and for operators.
 
 use super::ActorType;
-use crate::{
-    dynamic::JsonDirection,
-    shape::{Conversion, Shape, ShapeWriter},
-};
+use crate::{dynamic::JsonDirection, shape::ShapeWriter};
 use odeon_protocol::{
     api::{MessageDetail, TypeDetail},
-    control::encode,
-    deployment::{
-        DESCRIPTIONS, DETAILS, MessageDescription, SampleKind, ShapeSample, TypeDescription, ValueDetails, ValueRole,
-        WorkerDetails,
-    },
+    deployment::{MessageDescription, TypeDescription, ValueDetails, ValueRole, WorkerDescription},
     erase::CollectTree,
     shape::json_schema::{doc_text, example},
 };
 
 impl ActorType {
     /// Returns the answer to the agent's request to describe these types.
-    pub(crate) fn describe_all(types: &[&'static Self]) -> Vec<ShapeSample> {
-        let descriptions: Vec<_> = types.iter().map(|kind| kind.describe()).collect();
-        let details = WorkerDetails {
-            types: types.iter().map(|kind| (kind.name.to_owned(), kind.value_details())).collect_tree(),
+    pub(crate) fn describe_all(types: &[&'static Self]) -> WorkerDescription {
+        WorkerDescription {
+            types: types.iter().map(|kind| kind.describe()).collect(),
+            details: types.iter().map(|kind| (kind.name.to_owned(), kind.value_details())).collect_tree(),
             is_python: types.iter().any(|kind| kind.dynamic.is_some()),
-        };
-        let sample = |name: &str, bytes: Vec<u8>| ShapeSample {
-            type_name: name.into(),
-            kind: SampleKind::Args,
-            bytes: bytes.into(),
-        };
-        let described = [sample(DETAILS, encode(&details)), sample(DESCRIPTIONS, encode(&descriptions))];
-        types.iter().flat_map(|kind| kind.samples()).chain(described).collect()
+        }
     }
 
     fn value_details(&self) -> Vec<ValueDetails> {
@@ -107,43 +91,5 @@ impl ActorType {
             state: self.durable.as_ref().map(|durable| durable.describe()),
             messages,
         }
-    }
-
-    /// Returns everything that the type writes, for agents and workers of earlier releases.
-    fn samples(&self) -> Vec<ShapeSample> {
-        let mut written = vec![(SampleKind::Args, self.args_shape().into_bytes())];
-        written.extend(self.durable.as_ref().map(|durable| (SampleKind::State, durable.sample())));
-        for entry in self.handlers() {
-            written.push((SampleKind::Message(entry.tell.type_id), entry.shape().into_bytes()));
-            written.push((SampleKind::Reply(entry.tell.type_id), entry.reply_shape().into_bytes()));
-        }
-        written
-            .into_iter()
-            .map(|(kind, bytes)| ShapeSample { type_name: self.name.into(), kind, bytes: bytes.into() })
-            .collect()
-    }
-
-    /// Returns why this type cannot read a sample from another version. A message that only one version handles is not a problem.
-    pub(crate) fn unfit(&self, sample: &ShapeSample) -> Option<String> {
-        let (what, own) = match (sample.kind, &self.durable) {
-            (SampleKind::State, None) => {
-                return Some(format!("the state of {}: the type is not durable in that version", self.name));
-            }
-            (SampleKind::State, Some(durable)) => {
-                return durable.check(&sample.bytes.0).err().map(|why| format!("the state of {}: {why}", self.name));
-            }
-            (SampleKind::Args, _) => ("the arguments".to_owned(), self.args_shape()),
-            (SampleKind::Message(id), _) => {
-                self.find(id).map(|of| (format!("the message {}", of.tell.name), of.shape()))?
-            }
-            (SampleKind::Reply(id), _) => {
-                self.find(id).map(|of| (format!("the reply to {}", of.tell.name), of.reply_shape()))?
-            }
-        };
-        let conversion = Conversion::of_whole(&Shape::read(&sample.bytes.0)?, &own.into_shape()?);
-        conversion
-            .and_then(|conversion| conversion.check_variants())
-            .err()
-            .map(|why| format!("{what} of {}: {why}", self.name))
     }
 }
