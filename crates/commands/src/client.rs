@@ -2,13 +2,13 @@
 
 use crate::{
     args::CreateArgs,
-    failure::{Cause, CommandFailure, ExitStatus},
+    failure::{CommandFailure, ExitStatus},
     output,
 };
 use odeon::client::{self, Admin, JsonAnswer};
 use odeon_node::requirement::Requirement;
 use odeon_protocol::{
-    Address, Direct, FailureDetail, Reason,
+    Address, Direct, Reason,
     api::{CreatedActor, Request, Status, request},
     control::{Placed, Policy, Spec, WireCodec},
     limits::TELL_WAIT,
@@ -27,9 +27,6 @@ const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);
 /// The exit code that a shell reports after Ctrl-C.
 pub(crate) const INTERRUPTED: i32 = 130;
 
-/// The error for a request that the agent does not know.
-const OLDER_AGENT: &str = "the agent is older than this command. Upgrade Odeon on its host";
-
 /// A connection to an agent.
 #[derive(Clone, Debug)]
 pub(crate) struct AgentClient {
@@ -46,9 +43,6 @@ impl From<client::Failure> for CommandFailure {
 
 /// Converts the failure of an operator command, which involves no handler.
 fn command_failure(failure: client::Failure) -> CommandFailure {
-    if failure.detail() == Some(FailureDetail::UnknownRequest) {
-        return CommandFailure::failed(OLDER_AGENT).caused_by(Cause::OlderAgent);
-    }
     let maybe = if failure.may_have_run { ". The command may have taken effect" } else { "" };
     CommandFailure::reason(failure.reason, format!("{}{maybe}", failure.text))
 }
@@ -91,7 +85,6 @@ impl AgentClient {
 
     /// Replaces the new name of a renamed actor type, also at the start of a global name, by the name under which it is stored.
     pub(crate) async fn use_stored_name(&self, name: &mut String) {
-        // An agent of an earlier release refuses the request.
         if let Ok(Some(stored)) = self.call(request::StoredName { name: name.clone() }).await {
             *name = stored;
         }
@@ -136,7 +129,6 @@ impl AgentClient {
                     }
                     // The agent hangs.
                     Err(failure) if failure.code == ExitStatus::TimedOut => return failure,
-                    // An agent of the previous release reports no progress.
                     Ok(_) | Err(_) => {}
                 }
             }

@@ -24,8 +24,6 @@ pub(crate) enum ExitStatus {
 /// A cause of a failure that some commands handle specially.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Cause {
-    /// The agent does not know the request.
-    OlderAgent,
     /// A message that has fields was sent without any.
     NullBody,
     /// No agent was reached, and the text explains how to reach the hosts of `odeon dev`.

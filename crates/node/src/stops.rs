@@ -124,7 +124,7 @@ pub(crate) struct WorkerCheck {
     pub(crate) only: Option<Serial>,
     pub(crate) discard: Option<Discard>,
     pub(crate) holds_replies: Option<bool>,
-    /// The last periodic reports. They stand in for a worker that is slow, or of an earlier release.
+    /// The last periodic reports. They stand in for a worker that is slow.
     pub(crate) reported: BTreeMap<WorkerId, Vec<UnsavedStates>>,
 }
 

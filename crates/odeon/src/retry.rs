@@ -18,7 +18,7 @@ use odeon_protocol::{
     Backoff, Reason,
     frame::Codec,
     limits::{ASK_WAIT, IDEMPOTENCY_KEPT_MIN},
-    workflow::{KeyedMessage, SentMessage, WorkflowReply, WorkflowRequest, explain_refusal},
+    workflow::{KeyedMessage, SentMessage, WorkflowReply, WorkflowRequest},
 };
 use std::{
     fmt::{self, Display},
@@ -133,7 +133,6 @@ async fn ask_keyed<M: Message>(
             read(system, &written, &value.bytes.0).map_err(|error| error.having_run(true))
         }
         Ok(_) => Err(Error::from_wire(Reason::Protocol, format!("{to} sent an unexpected reply"), true)),
-        Err(Error::Unsupported(text)) => Err(Error::Unsupported(explain_refusal(text))),
         Err(Error::Deadline { text, may_have_run }) => {
             Err(Error::Deadline { text: text.replace(Builtin::NAME, &name), may_have_run })
         }

@@ -1,6 +1,6 @@
 //! The figures that a worker reports about its handlers, and the queries that it answers for operators.
 //!
-//! Both travel as JSON, so that fields can be added while older workers are still deployed.
+//! Both travel as JSON.
 
 use crate::{
     Serial,

@@ -1,14 +1,12 @@
 //! Decodes the causes of failures that a [`Reason`] alone does not distinguish.
 //!
-//! The wire format has only a reason and a text, and processes of earlier releases send no more than that. The phrases that this module
+//! The wire format has only a reason and a text. The phrases that this module
 //! looks for are therefore part of the protocol. Other code matches on a [`FailureDetail`], and does not search the text.
 
 use crate::{Failure, Reason, access::NOT_PERMITTED, control::Refusal, rollout::KEY_REJECTED};
 
 /// The text of [`FailureDetail::QuorumUnreachable`].
 pub const QUORUM_UNREACHABLE: &str = "cannot reach a quorum of voters. Run `odeon doctor` to find out why";
-/// The end of that text in earlier releases.
-const EARLIER_QUORUM_UNREACHABLE: &str = "`odeon doctor` says why";
 /// The words before the name of the owner in [`FailureDetail::TypeOwned`].
 pub const TYPE_OWNED: &str = "belongs to the deployment ";
 /// The words after the name of the producer in [`FailureDetail::StreamInterrupted`].
@@ -26,8 +24,6 @@ pub enum FailureDetail<'a> {
     NotPermitted,
     /// The actor type does not accept the key of the global name.
     KeyRejected,
-    /// The agent does not know the operator request, because it runs an earlier release.
-    UnknownRequest,
     /// No quorum of the voters is reachable. Other failures with [`Reason::NoQuorum`] contain their own advice.
     QuorumUnreachable,
     /// The JSON of a message is `null`, but its type has fields.
@@ -71,24 +67,19 @@ impl<'a> FailureDetail<'a> {
                 Some(Self::Raised { summary, class, data, is_undone: classes.starts_with(UNDONE) })
             }
             Reason::StartFailed if text.contains(KEY_REJECTED) => Some(Self::KeyRejected),
-            // These words are serde's.
-            Reason::Protocol if text.contains("unknown variant") => Some(Self::UnknownRequest),
-            Reason::NoQuorum if text.contains(QUORUM_UNREACHABLE) || text.contains(EARLIER_QUORUM_UNREACHABLE) => {
-                Some(Self::QuorumUnreachable)
-            }
+            Reason::NoQuorum if text.contains(QUORUM_UNREACHABLE) => Some(Self::QuorumUnreachable),
             Reason::ActorStopped if text.ends_with(STREAM_INTERRUPTED) => Some(Self::StreamInterrupted),
-            // These words are serde's too.
+            // These words are serde's.
             _ if text.contains("invalid type: null") => Some(Self::NullBody),
             _ => owner_in(text).map(|owner| Self::TypeOwned { owner }),
         }
     }
 }
 
-/// A deployment's name may contain a period, but no space or semicolon. Earlier releases wrote a semicolon after it.
+/// A deployment's name may contain a period, but no space.
 fn owner_in(text: &str) -> Option<&str> {
     let (_, rest) = text.split_once(TYPE_OWNED)?;
-    let end = [";", ". "].into_iter().filter_map(|separator| rest.find(separator)).min();
-    Some(&rest[..end.unwrap_or(rest.len())])
+    rest.split(". ").next()
 }
 
 impl Failure {
@@ -110,10 +101,9 @@ impl Refusal {
 #[cfg(test)]
 mod tests {
     use super::{FailureDetail::*, *};
-    use crate::operator::OperatorCommand;
 
-    /// Texts that released agents and workers send. They are spelled out, so that a changed constant fails the test.
-    const GOLDEN: [(Reason, &str, FailureDetail<'_>); 11] = [
+    /// Texts that agents and workers send. They are spelled out, so that a changed constant fails the test.
+    const GOLDEN: [(Reason, &str, FailureDetail<'_>); 8] = [
         (Reason::ActorStopped, "shop.feed/a stopped or moved before the stream was complete", StreamInterrupted),
         (
             Reason::Unsupported,
@@ -122,23 +112,16 @@ mod tests {
         ),
         (Reason::StartFailed, "shop.cart/x: the key is rejected: invalid digit found in string", KeyRejected),
         (
-            Reason::Protocol,
-            "the operator request is not valid: unknown variant `list`, expected one of `status`, `hosts`",
-            UnknownRequest,
-        ),
-        (
             Reason::NoQuorum,
             "c1: cannot reach a quorum of voters. Run `odeon doctor` to find out why",
             QuorumUnreachable,
         ),
-        (Reason::NoQuorum, "no majority of the voters is reached: `odeon doctor` says why", QuorumUnreachable),
         (Reason::Decode, "invalid type: null, expected struct Add at line 1 column 4", NullBody),
         (
             Reason::StartFailed,
             "b: the type t belongs to the deployment a.v2. Nothing changed",
             TypeOwned { owner: "a.v2" },
         ),
-        (Reason::StartFailed, "b: the type t belongs to the deployment a; b is as it was", TypeOwned { owner: "a" }),
         (
             Reason::StartFailed,
             "its type t belongs to the deployment a. Use `odeon deploy a`; ",
@@ -165,8 +148,6 @@ mod tests {
 
     #[test]
     fn serde_still_uses_the_expected_words() {
-        let unknown = serde_json::from_str::<OperatorCommand>(r#"{"command":"hots"}"#).unwrap_err().to_string();
-        assert_eq!(FailureDetail::of(Reason::Protocol, &unknown), Some(UnknownRequest));
         let null = serde_json::from_str::<Refusal>("null").unwrap_err().to_string();
         assert_eq!(FailureDetail::of(Reason::Decode, &null), Some(NullBody));
     }

@@ -117,7 +117,7 @@ const _: () =
 pub const MAILBOX_DEFAULT: usize = 1024;
 /// The mailbox length at which tells that other actors forward are returned instead of being queued.
 pub const FORWARDED_MAX: usize = 64 << 10;
-/// The number of unsettled messages that a flow may have until its receiver announces a larger window, which older builds never do.
+/// The number of unsettled messages that a flow may have until the first report of its receiver.
 ///
 /// Including the barriers (fence frames) that follow losses, the sequence numbers of such a flow span at most 256.
 pub const FLOW_FIRST_WINDOW: u32 = 248;

@@ -4,7 +4,7 @@
 
 use crate::{
     address::{Address, Direct},
-    control::{ActorInfo, Placed, Refusal, Spec, TypeInfo},
+    control::{ActorInfo, Placed, Refusal, Spec},
     dead_letter::DeadLetter,
     deployment::BuildId,
     directory::{Answer, Command, Declaration, NameRecord},
@@ -61,10 +61,6 @@ pub enum PeerRequest {
     },
     /// The asked host's actors. Answered by [`PeerReply::Actors`].
     Actors,
-    /// The asked host's workers. Answered by [`PeerReply::Workers`].
-    Workers,
-    /// The actor types that the asked host's workers run. Answered by [`PeerReply::Types`].
-    Types,
     /// Actors whose parents live on the asked host have ended. Answered by [`PeerReply::Done`] once the exits are accepted.
     ChildrenEnded {
         /// The incarnation of the sending agent.
@@ -135,7 +131,7 @@ pub enum PeerRequest {
     Replica(ReplicaRequest),
     /// The topics of the sending host have changed.
     Topics(TopicChanges),
-    /// Like [`Self::Troupe`], for a program that addresses the members itself. It needs the same level.
+    /// Like [`Self::Troupe`], for a program that addresses the members itself.
     TroupeMembers(Direct),
 }
 
@@ -165,10 +161,6 @@ pub enum PeerReply {
     },
     /// Actors, each with its worker.
     Actors(Vec<(WorkerId, ActorInfo)>),
-    /// Workers.
-    Workers(Vec<WorkerInfo>),
-    /// Actor types.
-    Types(Vec<TypeInfo>),
     /// One answer for each command, in order.
     Answers(Vec<Answer>),
     /// The name's record, if it has one.

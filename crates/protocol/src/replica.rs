@@ -14,7 +14,7 @@ use std::{collections::BTreeMap, sync::Arc};
 /// The directory's record of the replicas.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReplicaRecord {
-    /// Whether [`ReplicaCommand`]s change the replica set. It is false until every host has been upgraded to understand them.
+    /// Whether [`ReplicaCommand`]s change the replica set. It is false until the first of them.
     pub is_managed: bool,
     /// The highest watermark that each replica has written to its disk. A disk with a lower one is an old copy. A host without an
     /// entry has not acknowledged anything yet.
@@ -155,7 +155,7 @@ pub struct ReplicaReport {
     pub behind: u64,
     /// Why its disk does not take writes.
     pub fault: Option<String>,
-    /// A hash over the names and save ids of its states. Agents of an earlier release do not report one.
+    /// A hash over the names and save ids of its states. It is missing if the replica cannot be opened.
     pub digest: Option<u64>,
     /// Milliseconds since its states last changed.
     pub quiet_ms: u64,

@@ -86,11 +86,7 @@ class Admin:
         except Protocol as refusal:
             if "agent is stopping" in str(refusal):
                 raise Protocol("the agent is stopping. Try again when it has restarted") from None
-            if "must be started by their agent" not in str(refusal):
-                raise
-            if self._names:
-                raise Protocol("ODEON_THESPIAN_NAMES=convention needs a newer agent. Upgrade it") from None
-            return log.warning("the agent is too old to show Thespian actors or to wait for their exit. Upgrade it")
+            raise
         self._link.spawn(self._close_with_agent(attachment))
 
     async def _close_with_agent(self, attachment: _native.Attachment) -> None:

@@ -15,8 +15,7 @@ class Presence:
         # A watch waits for the agent to come back, but an inbox ends with its connection.
         self._connected = link.open_inbox()[1]
         try:
-            # The admin of an earlier release replies with `None`.
-            doors = call(link, admin, Hello()) or [admin]
+            doors = call(link, admin, Hello())
             closed = (functools.partial(self._door_closed, is_shutdown) for is_shutdown in (True, False))
             self._watches = list(map(link.watch, doors, closed))
         except Failure as failure:

@@ -54,7 +54,7 @@ impl Directory {
     /// must give up their leases. The keeper's replica becomes the whole state store.
     ///
     /// # Errors
-    /// Fails if the cluster was never founded, or if the keeper was evicted, has left, has another member's name, or is too old.
+    /// Fails if the cluster was never founded, or if the keeper was evicted, has left, or has another member's name.
     pub fn recovered(&self, recovery: &DirectoryRecovery) -> Result<Self, Denied> {
         if self.state.convention.is_none() {
             return Err(Denied::NotFounded);

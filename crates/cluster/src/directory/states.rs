@@ -1,6 +1,6 @@
 //! Which store keeps the states of durable actors, and the commands that moved its replicas before `replicas` existed.
 //!
-//! The older commands are still used until every host has been upgraded, and they remain in old logs. Under them, a move finishes when
+//! Those commands remain in the logs of release 0.1.1. Under them, a move finishes when
 //! every member of the new set has reported.
 
 use super::{Change, Decision, Denied, Directory, Role, Standing, names::check_size};

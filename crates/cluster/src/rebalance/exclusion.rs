@@ -20,7 +20,7 @@ pub enum Exclusion {
         /// The time for which it is still avoided, rounded up.
         seconds: u64,
     },
-    /// It was asked for its work, and has not answered in time or is too old to know the question.
+    /// It was asked for its work, and has not answered in time.
     #[error("it has not reported its work")]
     WorkUnknown,
 }

@@ -3,7 +3,6 @@
 //! Flags take precedence over environment variables, followed by `--config FILE` and then the defaults. On SIGHUP, an agent with a
 //! configuration file rereads the file and applies its capabilities.
 
-use super::log_filter;
 use crate::{
     args::AgentArgs,
     client::AgentClient,
@@ -94,12 +93,12 @@ pub(crate) async fn run(args: AgentArgs) -> CommandOutcome {
                     config = read_again(&agent, config, args.clone());
                     if let Ok(new) = settings::process_settings(&args) {
                         if new.log != process.log {
-                            odeon::log::filter(log_filter::of_agent(new.log.as_deref()).as_deref());
+                            odeon::log::filter(new.log.as_deref());
                         }
                         process = new;
                     }
                 }
-                level = agent.log_level() => odeon::log::filter(log_filter::of_agent(level.as_deref().or(process.log.as_deref())).as_deref()),
+                level = agent.log_level() => odeon::log::filter(level.as_deref().or(process.log.as_deref())),
             }
         };
         match ended {
@@ -117,12 +116,7 @@ fn start_log(process: &settings::ProcessSettings) -> RecentLog {
     let recent = RecentLog::default();
     let copy = recent.clone();
     let tap: odeon::log::Tap = Box::new(move |level, target, text| copy.push(level, target, text));
-    odeon::log::start_with_tap(
-        log_filter::of_agent(process.log.as_deref()).as_deref(),
-        LOGGED,
-        process.log_format,
-        Some(tap),
-    );
+    odeon::log::start_with_tap(process.log.as_deref(), LOGGED, process.log_format, Some(tap));
     recent
 }
 

@@ -3,7 +3,7 @@
 use crate::{
     args::{LinksCommand, WorkersCommand},
     client::AgentClient,
-    failure::{Cause, CommandFailure, CommandOutcome},
+    failure::{CommandFailure, CommandOutcome},
     output,
 };
 use odeon_protocol::{
@@ -160,16 +160,7 @@ pub(crate) async fn names(client: &AgentClient, query: Option<ListQuery>, as_jso
 
 /// `odeon actors`
 pub(crate) async fn actors(client: &AgentClient, query: Option<ListQuery>, as_json: bool) -> CommandOutcome {
-    match query {
-        Some(query) => show_page(client, &ACTORS, (ListKind::Actors, query), as_json).await,
-        None => match show_page(client, &ACTORS, (ListKind::Actors, ListQuery::default()), as_json).await {
-            // An agent of an earlier release has only the list that does not name missing hosts.
-            Err(failure) if failure.cause == Some(Cause::OlderAgent) => {
-                show(client, request::Actors, &ACTORS, as_json).await
-            }
-            shown => shown,
-        },
-    }
+    show_page(client, &ACTORS, (ListKind::Actors, query.unwrap_or_default()), as_json).await
 }
 
 /// `odeon troupes`

@@ -17,7 +17,6 @@ pub(crate) mod drain;
 pub(crate) mod hosts;
 pub(crate) mod inspect;
 pub(crate) mod lists;
-mod log_filter;
 pub(crate) mod manual;
 pub(crate) mod membership;
 pub(crate) mod messages;

@@ -60,7 +60,7 @@ pub(crate) async fn forget(client: &AgentClient, target: &str, as_json: bool) ->
     Ok(())
 }
 
-/// Returns `None` if the actor is gone, or if the agent is too old to describe it.
+/// Returns `None` if the actor is gone.
 async fn inspect(client: &AgentClient, target: &str) -> Option<ActorDetail> {
     client.call(request::Inspect { target: target.to_owned() }).await.ok()
 }

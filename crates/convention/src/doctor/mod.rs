@@ -52,7 +52,7 @@ const PERMIT_HOLD: Duration = Duration::from_secs(1);
 /// Strings from other hosts are truncated to this many characters.
 const TEXT_MAX: usize = 300;
 
-/// Returns this agent's version, feature level and time of day.
+/// Returns this agent's version and time of day.
 pub(crate) fn about() -> About {
     About { version: env!("CARGO_PKG_VERSION").into(), wall: micros(wall()) }
 }

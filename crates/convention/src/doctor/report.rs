@@ -1,6 +1,6 @@
 //! The results of an agent's self-check for `odeon doctor`. They are only facts, which the command evaluates when it displays them.
 //!
-//! The results are sent as JSON. A field that an older agent does not send gets its default value.
+//! The results are sent as JSON.
 
 use crate::health::missing::MissingLink;
 use odeon_protocol::api::StoreStatus;

@@ -63,7 +63,7 @@ pub(crate) async fn logs_match(shared: &Arc<ConventionCore>, peer: NodeId) -> bo
             false
         }
         Ok(ConventionReply::Compared(_)) => shared.forks.note_match(peer),
-        // An earlier release refuses the request, and FK-1 remains.
+        // If the peer refuses the request, FK-1 remains.
         Ok(_) => !shared.forks.suspects(peer) && shared.forks.note_match(peer),
         Err(_) => false,
     }

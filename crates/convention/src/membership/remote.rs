@@ -101,8 +101,7 @@ async fn is_proven(shared: &ConventionCore, proof: ClientProof) -> Result<bool, 
         Some(leader) => shared.peers.ask(leader, Request::VerifyClient(proof), LEADER_TIMEOUT).await.ok(),
         None => None,
     };
-    let text =
-        "it cannot verify tokens, because the leader is unreachable or runs an older release. Connect to a voter";
+    let text = "it cannot verify tokens, because the leader is unreachable. Connect to a voter";
     match reply {
         Some(ConventionReply::Verified(Some(is_proven))) => Ok(is_proven),
         _ => Err(ClientRefusal { text: text.to_owned(), is_of_token: false }),

@@ -88,7 +88,7 @@ impl Controller {
                         name = &*name,
                         "killing an actor that did not stop in time for its move; it resumes from its last save"
                     );
-                    // A worker of an earlier release does not report this loss itself.
+                    // A worker whose handler blocks cannot report this loss itself.
                     if let Some(record) = self.records.get(&serial) {
                         self.inspector.report_lost_changes(&self.processes.unsaved_like(record));
                     }

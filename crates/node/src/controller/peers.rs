@@ -117,8 +117,6 @@ impl Controller {
                     |_, ()| {},
                 );
             }
-            PeerRequest::Workers => drop(reply.send(PeerReply::Workers(self.processes.worker_infos(&self.listeners)))),
-            PeerRequest::Types => drop(reply.send(PeerReply::Types(self.processes.types.infos()))),
             PeerRequest::Worker { worker, restart } => drop(reply.send(self.order_worker(worker, restart))),
             PeerRequest::Troupe { troupe, grow, used } => {
                 let reply = Box::new(move |answer| drop(reply.send(answer)));

@@ -76,10 +76,10 @@ impl OperatorService {
                 }
             };
             match (record.holder, &record.declaration.on) {
-                // An earlier move may be taking the actor away, so wait for that one. An older agent refuses the order.
+                // An earlier move may be taking the actor away, so wait for that one.
                 (Some(holder), _) if holder.node == to && attempt == 0 => {
                     match convention.order(to, HostOrder::Move { name: name.clone(), to }).await {
-                        Err(why) if !matches!(why.reason, Reason::NoHost | Reason::Unsupported) => return Err(why),
+                        Err(why) if why.reason != Reason::NoHost => return Err(why),
                         _ => {}
                     }
                 }

@@ -18,12 +18,6 @@ impl Workflows {
             return Ok(InterveneReply { done: true });
         };
         Err(match failure.reason {
-            Reason::Decode => Refusal::new(
-                Reason::Unsupported,
-                format!(
-                    "{name} runs in a worker that was built with an earlier version of Odeon. Rebuild and deploy it"
-                ),
-            ),
             Reason::Deadline => Refusal::new(
                 Reason::Deadline,
                 format!(

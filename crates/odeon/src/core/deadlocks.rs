@@ -122,7 +122,7 @@ async fn keep_searching(system: Arc<SystemInner>, actor: Serial) {
 struct Search {
     /// Whether it has left a cycle to another member, so that only one ask fails.
     has_yielded: bool,
-    /// The receivers that did not answer, such as those of earlier releases. Each further query would be a dead letter.
+    /// The receivers that did not answer. Each further query would be a dead letter.
     silent: Vec<Address>,
 }
 

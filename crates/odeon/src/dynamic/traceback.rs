@@ -3,7 +3,7 @@
 
 use crate::error::Error;
 
-/// Precedes the traceback in the body of a failure frame. It is invalid UTF-8, so earlier releases read the frame's short text instead.
+/// Precedes the traceback in the body of a failure frame. It never occurs in UTF-8, so a reader of texts takes the frame's short text instead.
 const SEPARATOR: u8 = 0xff;
 
 /// The equivalent of [`Error::Handler`] with a traceback. It is wrapped in [`Error::Other`].

@@ -60,7 +60,7 @@ impl Messaging for LinkBackend {
                 let bits = if error.may_have_run() { flags::MAY_HAVE_RUN } else { 0 };
                 let header = Header { kind: Kind::Failure, flags: bits, ..header };
                 let text = error.text();
-                // An earlier release would get only the short text of a frame with a traceback.
+                // A reader of texts would get only the short text of a frame with a traceback.
                 let is_traced = codec != frame::Codec::Json && text.len() <= EXTENSION_TEXT_BYTES_MAX;
                 let traced = TracedFailure::of(&error).filter(|_| is_traced).map(TracedFailure::to_body);
                 let body = traced.as_deref().unwrap_or(text.as_bytes());

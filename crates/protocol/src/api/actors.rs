@@ -142,7 +142,7 @@ pub enum ActorStatus {
     Dormant,
     /// Its name waits for a host.
     Unplaced,
-    /// Its host or worker did not respond, or is too old to report details.
+    /// Its host or worker did not respond.
     #[default]
     #[serde(other)]
     Unknown,

@@ -1,6 +1,6 @@
 //! The requests of operators, and the replies of an agent. The command line, the HTTP API and the dashboard all use these types.
 //!
-//! They travel as JSON, and their field names are promised. Every field has a default, so that the reply of an older agent can be read.
+//! They travel as JSON, and their field names are promised. Every field has a default.
 //!
 //! | module | contents |
 //! |---|---|

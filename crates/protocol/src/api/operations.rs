@@ -89,7 +89,7 @@ pub struct RebalanceHost {
     pub names: usize,
     /// The number of its actors that could move.
     pub movable: usize,
-    /// The estimated CPU time that its actors have recently caused, in cores. An older agent does not report it.
+    /// The estimated CPU time that its actors have recently caused, in cores.
     pub work: Option<f64>,
     /// The moves that it plans.
     pub moves: Vec<PlannedMoves>,
@@ -114,7 +114,7 @@ pub struct PlannedMoves {
     pub to: String,
     /// Their number.
     pub count: usize,
-    /// Why the actors leave their host. An older agent gives no reason.
+    /// Why the actors leave their host.
     pub reason: String,
     /// The names of the actors, if they move because of their work.
     pub actors: Vec<String>,

@@ -31,7 +31,6 @@ pub use record::{
 };
 pub use request::{
     Intervention, KeyedMessage, SentMessage, WORKFLOW_MESSAGE, WorkflowReply, WorkflowRequest, check_idempotency_key,
-    explain_refusal,
 };
 pub use size::{StateTooBig, check_state_size, size_of_fields};
 pub use task::{MUST_RUN, StoredTask, TaskId, TaskOutcome, task_type_id};

@@ -1,10 +1,7 @@
 //! The built-in message that every actor accepts. The runtime handles it, and passes the message inside it to the actor's handler.
-//!
-//! A worker of an earlier release has no handler for it and refuses it, so that worker never runs a delivery or a keyed ask without
-//! recording it.
 
 use super::{DeliveryId, Rejection, StoredMessage, StoredValue};
-use crate::{frame::UnknownFields, hash::fnv1a, limits::IDEMPOTENCY_KEY_BYTES_MAX, state::StateBytes};
+use crate::{frame::UnknownFields, limits::IDEMPOTENCY_KEY_BYTES_MAX, state::StateBytes};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
@@ -179,21 +176,6 @@ impl WorkflowRequest {
     }
 }
 
-/// Replaces the error text with which a worker of an earlier release refuses the message.
-#[must_use]
-pub fn explain_refusal(text: String) -> String {
-    // Releases differ in their wording, and name the message by its id if it was not sent as JSON.
-    let id = format!("{:x}", fnv1a(WORKFLOW_MESSAGE));
-    let parts = [" has no handler for ", " takes no "].into_iter().find_map(|words| text.split_once(words));
-    match parts.filter(|(_, message)| message.starts_with(WORKFLOW_MESSAGE) || message.contains(&id)) {
-        Some((actor, _)) => format!(
-            "{actor} runs in a worker that was built with an earlier version of Odeon, which has no idempotency keys or \
-             deliveries. Rebuild and deploy it"
-        ),
-        None => text,
-    }
-}
-
 /// Checks the length of an idempotency key.
 ///
 /// # Errors
@@ -203,18 +185,4 @@ pub fn check_idempotency_key(key: &str) -> Result<(), String> {
         return Ok(());
     }
     Err(format!("an idempotency key must have 1 to {IDEMPOTENCY_KEY_BYTES_MAX} bytes, but this one has {}", key.len()))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_refusals_of_all_earlier_releases_are_explained() {
-        let by_id = format!("a/b has no handler for message type {:x}", fnv1a(WORKFLOW_MESSAGE));
-        for text in ["a/b takes no odeon.Workflow; it takes a.Add", "a/b has no handler for odeon.Workflow", &by_id] {
-            assert!(explain_refusal(text.to_owned()).starts_with("a/b runs in a worker"), "{text}");
-        }
-        assert_eq!(explain_refusal("a/b takes no a.Add".to_owned()), "a/b takes no a.Add");
-    }
 }

@@ -86,7 +86,7 @@ impl StateKeeper {
 
     /// Starts the task that archives dormant records while this agent leads and there are more than `dormant_max`.
     ///
-    /// Records become dormant through a stop, a drain, an import or an older worker. Deactivated actors are archived by their hosts.
+    /// Records become dormant through a stop, a drain or an import. Deactivated actors are archived by their hosts.
     pub fn start_archiving(&self, dormant_max: usize, metrics: Arc<StoreMetrics>) {
         let keeper = self.clone();
         tokio::spawn(boxed(async move {

@@ -208,7 +208,7 @@ impl LocalReplica {
         self.with_engine(|engine| engine.commit(|batch| batches.iter().map(|asked| answer(batch, asked)).collect()))
     }
 
-    /// Returns a page of the records. An agent of an earlier release fills itself from pages with states, without further checks.
+    /// Returns a page of the records. Only a complete replica returns them with their states.
     pub(super) fn page(&mut self, number: u64, after: Option<&str>, is_list: bool) -> Result<StatePage, ReplicaError> {
         let (mark, _) = self.prepare()?;
         if !is_list && (number != self.view.copies.number || !mark.counts(&self.view, self.me)) {

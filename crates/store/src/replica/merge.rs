@@ -1,7 +1,7 @@
 //! Fetches the states that another replica has and this one lacks.
 //!
 //! It sends the digests of its own ranges of names, gets the other replica's save ids for the ranges that differ, and reads only the states
-//! that are newer. An agent of an earlier release lists all its save ids instead.
+//! that are newer.
 
 use super::{
     Replica,

@@ -63,7 +63,6 @@ impl Inlet {
         let (_, extension_bytes) = Header::read(chunk)?;
         self.large.buffer().extend_from_slice(&chunk[HEADER_BYTES + extension_bytes..]);
         while let Some(whole) = self.large.next_frame()? {
-            // Release 0.1.2 puts the credits that follow a large control message into chunks.
             self.take_whole(whole, frames)?;
         }
         if self.large.buffer().is_empty() {

@@ -18,7 +18,7 @@ use odeon_protocol::{
     frame::{Class, Codec, Extension, Frame, Header, Kind, UnknownFields, flags},
     limits::BODY_BYTES_MAX,
     stream::STREAM_FINGERPRINT,
-    workflow::{KeyedMessage, WORKFLOW_MESSAGE, WorkflowReply, WorkflowRequest, explain_refusal},
+    workflow::{KeyedMessage, WORKFLOW_MESSAGE, WorkflowReply, WorkflowRequest},
 };
 use parking_lot::Mutex;
 use std::{
@@ -159,7 +159,7 @@ impl JsonClient {
     ) -> Result<WorkflowReply, Failure> {
         let body = &request.to_json();
         let reply = self.ask(JsonMessage { target, name: WORKFLOW_MESSAGE, body, extensions }, wait).await;
-        let reply = reply.map_err(|failure| Failure { text: explain_refusal(failure.text), ..failure })?;
+        let reply = reply?;
         WorkflowReply::from_json(&reply).ok_or_else(mismatch)
     }
 

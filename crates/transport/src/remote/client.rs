@@ -196,7 +196,9 @@ async fn run_protocol(address: SocketAddr, token: JoinToken) -> Result<Dialled, 
             _ if verifier.wrong().is_some() => {
                 RemoteError::Refused("belongs to a different cluster than the token".into()).into()
             }
-            _ if no_common_protocol(&error) => "it does not accept remote clients. Upgrade Odeon on its host".into(),
+            _ if no_common_protocol(&error) => {
+                "it does not accept remote clients of this version. Use the same Odeon version on both sides".into()
+            }
             quinn::ConnectionError::TimedOut => {
                 "no reply. Check that this is the UDP port of --listen, and that it is open".into()
             }

@@ -105,7 +105,7 @@ impl Authority {
         params.distinguished_name = rcgen::DistinguishedName::new();
         params.distinguished_name.push(DnType::CommonName, format!("Odeon node {node}"));
         params.subject_alt_names.push(uri(node_uri(self.convention, node))?);
-        // The role's URI follows the node's, because older agents read only the first one.
+        // The role's URI follows the node's.
         params.subject_alt_names.push(uri(role_uri(self.convention, role))?);
         params.is_ca = IsCa::ExplicitNoCa;
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];

@@ -266,7 +266,7 @@ fn request(
     message: SentMessage,
     fill: Option<usize>,
 ) -> WorkflowRequest {
-    let (form, request) = match fill.filter(|_| progress.form != Form::NotUnderstood) {
+    let (form, request) = match fill {
         _ if progress.is_recalled => (Form::Recall, WorkflowRequest::Recall { sender, id }),
         Some(fill) => (Form::Blocked, WorkflowRequest::DeliverBlocked { sender, id, previous, message, fill }),
         None => (Form::Plain, WorkflowRequest::Deliver { sender, id, previous, message }),

@@ -50,8 +50,6 @@ pub(super) enum Form {
     #[default]
     Plain,
     Blocked,
-    /// The receiver's release does not know `DeliverBlocked`.
-    NotUnderstood,
     Recall,
 }
 
@@ -72,8 +70,6 @@ impl Progress {
             let may_have_run = is_gone(failure) && delivery.is_in_doubt && !delivery.is_to_durable;
             let rejection = Rejection::new(failure.reason, &failure.text, may_have_run);
             self.stage = Stage::Rejected { rejection, has_receipt: false };
-        } else if self.form == Form::Blocked && matches!(failure.reason, Reason::Decode | Reason::Unsupported) {
-            self.form = Form::NotUnderstood;
         } else if !self.has_followed {
             // Otherwise the cause is probably the delivery before it, whose backoff delays both.
             self.back_off(delivery, failure, now);

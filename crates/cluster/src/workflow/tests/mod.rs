@@ -466,20 +466,6 @@ fn an_overfull_outbox_takes_the_deliveries_of_fuller_senders_up_to_its_limit() {
 }
 
 #[test]
-fn a_blocked_sender_falls_back_to_the_request_that_an_older_receiver_knows() {
-    let mut sender = Sender::default();
-    (0..1200).for_each(|_| sender.deliver("r"));
-    sender.commit();
-    let are_blocked = [Reason::Full, Reason::Decode, Reason::Full, Reason::Full].map(|reason| {
-        sender.now = sender.now + Duration::from_secs(1);
-        let attempt = sender.poll().remove(0);
-        sender.answer(&attempt, &failure(reason, false));
-        matches!(attempt.request, WorkflowRequest::DeliverBlocked { fill: 1200, .. })
-    });
-    assert_eq!(are_blocked, [false, true, false, true]);
-}
-
-#[test]
 fn a_delivery_in_doubt_is_returned_without_its_receiver_only_by_force() {
     let mut sender = Sender::default();
     sender.deliver("down");

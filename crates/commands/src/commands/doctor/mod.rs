@@ -84,8 +84,7 @@ async fn ask(client: &AgentClient) -> Result<Vec<Finding>, CommandFailure> {
     let mut findings = judge(&facts);
     // Workers come right after the agent, because a failing worker is the most common reason to run this command.
     findings.splice(1..1, workers(&client.call(request::Workers).await?));
-    // An older agent has no statistics.
-    let stats: Stats = client.call(request::Stats).await.unwrap_or_default();
+    let stats: Stats = client.call(request::Stats).await?;
     findings.extend(stats.stuck.iter().map(stuck));
     add_problems(&mut findings, &client.call(request::Status).await?);
     Ok(findings)

@@ -47,23 +47,4 @@ impl ProcessTable {
         });
         rows.chain(attached).collect()
     }
-
-    /// This host's workers.
-    pub(in crate::controller) fn worker_infos(&self, listeners: &Listeners) -> Vec<WorkerInfo> {
-        let infos = self.units.iter().map(|(id, unit)| {
-            let worker = unit.worker.and_then(|worker| self.workers.get(&worker));
-            WorkerInfo {
-                worker: WorkerId(*id),
-                name: worker.map_or_else(|| unit.launch.name.clone(), |worker| worker.name.clone()),
-                pid: unit.pid,
-                actors: worker.map_or(0, |worker| worker.actors),
-                types: worker
-                    .map(|worker| worker.types.iter().map(|info| info.name.clone()).collect())
-                    .unwrap_or_default(),
-                listeners: listeners.of(unit.first),
-                starts: unit.starts,
-            }
-        });
-        infos.collect()
-    }
 }

@@ -82,13 +82,12 @@ impl ProcessTable {
 
     /// Returns the unit with the id that `odeon workers` shows.
     pub(in crate::controller) fn unit_with_id(&self, id: &str) -> Option<u32> {
-        // Older agents used a different prefix for some ids.
-        self.unit_numbered(id.strip_prefix(['w', 'u'])?.parse().ok()?)
+        self.unit_numbered(id.strip_prefix('w')?.parse().ok()?)
     }
 
-    /// Returns the unit with this number. Also accepts the number of a process, which older agents showed too.
+    /// Returns the unit with this number.
     pub(in crate::controller) fn unit_numbered(&self, number: u32) -> Option<u32> {
-        if self.units.contains_key(&number) { Some(number) } else { self.unit_of(WorkerId(number)) }
+        self.units.contains_key(&number).then_some(number)
     }
 
     /// Returns the units of the worker whose first unit is `first`.

@@ -78,7 +78,7 @@ impl Controller {
                     // The keeper may have heard of the exit before it knew the successor.
                     controller.child_exited(troupe, Address::Direct(swap.successor), ExitCause::Stopped);
                 } else if !answer.is_ok_and(|is_swapped| is_swapped == true) {
-                    // A keeper of an earlier release refuses, and adds a member when it needs one.
+                    // A keeper that has refused adds a member when it needs one.
                     controller.signal(serial, &if_refused);
                 }
                 controller.troupes.replacements.finish(member);

@@ -15,7 +15,7 @@ use crate::{
     sending::Ask,
 };
 use odeon_cluster::workflow::{
-    self, Delivery, DeliveryId, UnixMillis, WorkflowReply, explain_refusal,
+    self, Delivery, DeliveryId, UnixMillis, WorkflowReply,
     outbox::{Attempt, Pressure},
     reminders, setback, tasks,
 };
@@ -157,7 +157,7 @@ impl Workflow<'_> {
             let (ids, _) = self.state.attempts.remove(index);
             let outcome = outcome.map(|reply| reply.0).map_err(|error| Failure {
                 reason: error.reason(),
-                text: explain_refusal(error.text()),
+                text: error.text(),
                 may_have_run: error.may_have_run(),
             });
             let is_urgent = self.state.outbox.pressure() >= Pressure::High && outcome.is_ok();

@@ -4,7 +4,7 @@
 //! message a sequence number and limits how many are outstanding. The initial window is
 //! [`FLOW_FIRST_WINDOW`](odeon_protocol::limits::FLOW_FIRST_WINDOW). After the first report it grows to the *wide* window,
 //! [`FLOW_WINDOW`](odeon_protocol::limits::FLOW_WINDOW). It does not grow if the flow's messages are large, or if they may be passed on
-//! to another process, because that process may run an older build.
+//! to another process.
 //!
 //! The receiving side ([`FlowLedger`]) tracks which messages are finished, and reports them as *settled* in ranges of sequence numbers. A
 //! report both acknowledges those messages and frees their part of the window. Both sides remove a flow that has nothing outstanding.

@@ -191,10 +191,7 @@ fn cause_in(reply: WatchReply) -> Option<ExitCause> {
 }
 
 fn refused(error: &Error) -> ExitCause {
-    ExitCause::WatchFailed(match error {
-        Error::Unsupported(_) => "its worker was built with an older Odeon release. Rebuild and deploy it".to_owned(),
-        other => other.to_string(),
-    })
+    ExitCause::WatchFailed(error.to_string())
 }
 
 /// Interprets a failure to reach the holder of a name. Returns `None` if a later attempt may succeed.

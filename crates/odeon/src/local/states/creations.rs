@@ -15,7 +15,7 @@ use std::{
     sync::Arc,
 };
 
-/// The contents of a `.creation` file, as postcard. New fields go at the end, where earlier releases ignore them.
+/// The contents of a `.creation` file, as postcard. New fields go at the end.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(in crate::local) struct StoredCreation {
     pub(in crate::local) type_name: Arc<str>,
