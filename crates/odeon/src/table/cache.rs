@@ -6,6 +6,8 @@ use std::{collections::BTreeMap, mem, sync::Arc};
 
 /// The memory of an entry without its page, roughly.
 const ENTRY_BYTES: usize = 256;
+/// How many new pages of one flush are cached. The last ones lead to the last row, where the next rows are usually added.
+const NEW_PAGES_MAX: usize = 32;
 
 #[derive(Clone)]
 pub(super) struct CachedPage {
@@ -39,6 +41,17 @@ impl PageCache {
             .or_else(|| self.older.remove(&(table, slot.page)).inspect(|page| self.insert(table, slot, page.clone())))
     }
 
+    /// Takes the pages of a flush. It omits most new pages of a bulk insert, which would evict those that are in use.
+    pub(super) fn insert_written(&mut self, table: TableId, pages: Vec<(Slot, StateBytes)>) {
+        let last_ones = pages.len().saturating_sub(NEW_PAGES_MAX);
+        for (index, (slot, bytes)) in pages.into_iter().enumerate() {
+            let key = (table, slot.page);
+            if index >= last_ones || self.recent.contains_key(&key) || self.older.contains_key(&key) {
+                self.insert(table, slot, CachedPage { bytes, opened: None });
+            }
+        }
+    }
+
     pub(super) fn insert(&mut self, table: TableId, slot: Slot, page: CachedPage) {
         if self.recent_bytes + page.size() > TABLE_CACHE_BYTES / 2 {
             (self.older, self.recent_bytes) = (mem::take(&mut self.recent), 0);
@@ -51,6 +64,17 @@ impl PageCache {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_bulk_insert_replaces_the_cached_pages_and_adds_only_its_last_ones() {
+        let mut cache = PageCache::default();
+        let table = TableId { epoch: 1, number: 1 };
+        cache.insert_written(table, vec![(Slot::first(0), vec![1].into())]);
+        cache.insert_written(table, (0..1000).map(|number| (Slot::first(number), vec![2].into())).collect());
+        assert_eq!(cache.get(table, Slot::first(0)).unwrap().bytes.0[..], [2]);
+        assert!(cache.get(table, Slot::first(999)).is_some());
+        assert_eq!(cache.recent.len(), 1 + NEW_PAGES_MAX);
+    }
 
     #[test]
     fn a_scan_neither_exceeds_the_limit_nor_evicts_a_page_that_is_in_use() {

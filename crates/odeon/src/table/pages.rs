@@ -112,10 +112,8 @@ impl PageSink for ActorPages {
     async fn write(&self, table: TableId, id: SaveId, pages: Vec<PageWrite>) -> Result<(), Refusal> {
         let (shared, store) = self.parts()?;
         store.write(table, id, pages.clone()).await?;
-        let mut cache = shared.cache.lock();
-        for (slot, bytes) in pages.into_iter().filter_map(|(slot, bytes)| Some((slot, bytes?))) {
-            cache.insert(table, slot, CachedPage { bytes, opened: None });
-        }
+        let written = pages.into_iter().filter_map(|(slot, bytes)| Some((slot, bytes?))).collect();
+        shared.cache.lock().insert_written(table, written);
         Ok(())
     }
 }
