@@ -39,14 +39,6 @@ const LOAD_TOLD_MAX: usize = 32;
 /// The most hints to follow per second. The host that is asked replies with everything it knows, and so does the next exchange.
 const ASKS_A_SECOND: u32 = 16;
 
-/// An unreachable host is announced as an actor type whose name is this prefix plus the host's id. Older agents cannot parse any other
-/// kind of fact, and treat this one as a type that is never requested.
-const UNREACHED: &str = "!unreached/";
-/// A full disk is announced in the same way.
-const DISK_FULL: &str = "!disk-full";
-/// So is an agent that keeps stalling.
-const STALLING: &str = "!stalling";
-
 /// The kinds of facts that a host can publish about itself.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 enum FactKey {
@@ -55,6 +47,11 @@ enum FactKey {
     Load,
     Draining,
     HearsDeadLetters,
+    /// The host cannot reach this running host.
+    Unreached(NodeId),
+    DiskFull,
+    /// Its agent keeps stalling.
+    Stalling,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -169,13 +166,13 @@ impl Facts {
     /// Replaces the actor types that this host's workers run. Returns whether anything changed.
     pub fn set_types(&mut self, types: impl IntoIterator<Item = Arc<str>>) -> bool {
         let facts = types.into_iter().map(|name| (FactKey::Type(name), Fact::Yes));
-        self.replace(|key| matches!(key, FactKey::Type(name) if !name.starts_with('!')), facts.collect())
+        self.replace(|key| matches!(key, FactKey::Type(_)), facts.collect())
     }
 
     /// Replaces the running hosts that this host cannot reach. Returns whether anything changed.
     pub fn set_unreached(&mut self, hosts: impl IntoIterator<Item = NodeId>) -> bool {
-        let facts = hosts.into_iter().map(|node| (FactKey::Type(format!("{UNREACHED}{node}").into()), Fact::Yes));
-        self.replace(|key| matches!(key, FactKey::Type(name) if name.starts_with(UNREACHED)), facts.collect())
+        let facts = hosts.into_iter().map(|node| (FactKey::Unreached(node), Fact::Yes));
+        self.replace(|key| matches!(key, FactKey::Unreached(_)), facts.collect())
     }
 
     /// Sets this host's load. Returns whether the change should be announced.
@@ -186,29 +183,26 @@ impl Facts {
 
     /// Sets whether this host is draining. Returns whether anything changed.
     pub fn set_draining(&mut self, draining: bool) -> bool {
-        let facts = draining.then_some((FactKey::Draining, Fact::Yes));
-        self.replace(|key| *key == FactKey::Draining, facts.into_iter().collect())
+        self.set_flag(&FactKey::Draining, draining)
     }
 
     /// Sets whether this host's disk is full. Returns whether anything changed.
     pub fn set_disk_full(&mut self, is_full: bool) -> bool {
-        self.set_flag(DISK_FULL, is_full)
+        self.set_flag(&FactKey::DiskFull, is_full)
     }
 
     /// Sets whether this agent keeps stalling. Returns whether anything changed.
     pub fn set_stalling(&mut self, is_stalling: bool) -> bool {
-        self.set_flag(STALLING, is_stalling)
+        self.set_flag(&FactKey::Stalling, is_stalling)
     }
 
-    fn set_flag(&mut self, name: &str, is_set: bool) -> bool {
-        let own = FactKey::Type(name.into());
-        self.replace(|key| *key == own, is_set.then(|| (own.clone(), Fact::Yes)).into_iter().collect())
+    fn set_flag(&mut self, own: &FactKey, is_set: bool) -> bool {
+        self.replace(|key| key == own, is_set.then(|| (own.clone(), Fact::Yes)).into_iter().collect())
     }
 
     /// Sets whether a process on this host subscribes to dead letters. Returns whether anything changed.
     pub fn set_hears_dead_letters(&mut self, hears: bool) -> bool {
-        let facts = hears.then_some((FactKey::HearsDeadLetters, Fact::Yes));
-        self.replace(|key| *key == FactKey::HearsDeadLetters, facts.into_iter().collect())
+        self.set_flag(&FactKey::HearsDeadLetters, hears)
     }
 
     /// Copies a node's facts into its view. Returns whether any are known for that incarnation.
@@ -223,12 +217,10 @@ impl Facts {
                 (FactKey::Capability(key), Some(Fact::Value(value))) => {
                     host.capabilities.insert(key.clone(), value.clone());
                 }
-                (FactKey::Type(name), Some(_)) if &**name == DISK_FULL => host.is_disk_full = true,
-                (FactKey::Type(name), Some(_)) if &**name == STALLING => host.is_unsteady = true,
-                (FactKey::Type(name), Some(_)) => match name.strip_prefix(UNREACHED) {
-                    Some(node) => host.unreached.extend(node.parse::<NodeId>()),
-                    None => drop(host.types.insert(name.clone())),
-                },
+                (FactKey::Type(name), Some(_)) => drop(host.types.insert(name.clone())),
+                (FactKey::Unreached(node), Some(_)) => host.unreached.extend([*node]),
+                (FactKey::DiskFull, Some(_)) => host.is_disk_full = true,
+                (FactKey::Stalling, Some(_)) => host.is_unsteady = true,
                 (FactKey::Load, Some(Fact::Load(load))) => (host.load, host.load_version) = (*load, entry.version),
                 (FactKey::Draining, Some(_)) => host.draining = true,
                 (FactKey::HearsDeadLetters, Some(_)) => host.hears_dead_letters = true,
@@ -366,7 +358,7 @@ fn fits((key, entry): &(FactKey, FactEntry), after: Option<u64>, last: u64) -> b
     let named = match key {
         FactKey::Capability(key) => key.len() <= CAPABILITY_KEY_BYTES_MAX,
         FactKey::Type(name) => name.len() <= TYPE_NAME_BYTES_MAX,
-        FactKey::Load | FactKey::Draining | FactKey::HearsDeadLetters => true,
+        _ => true,
     };
     named && !matches!(&entry.fact, Some(Fact::Value(Value::Text(text))) if text.len() > CAPABILITY_VALUE_BYTES_MAX)
 }

@@ -155,6 +155,8 @@ pub struct ReplicaReport {
     pub behind: u64,
     /// Why its disk does not take writes.
     pub fault: Option<String>,
+    /// Whether only its checkpoints fail, so that it still acknowledges saves despite the fault.
+    pub saves_continue: bool,
     /// A hash over the names and save ids of its states. It is missing if the replica cannot be opened.
     pub digest: Option<u64>,
     /// Milliseconds since its states last changed.

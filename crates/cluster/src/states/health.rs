@@ -7,9 +7,6 @@ use std::collections::BTreeMap;
 /// Replicas that have been quiet for this long have no save in flight, so their digests are comparable.
 const QUIET_MS: u64 = 250;
 
-/// The suffix of the fault text of a replica that still acknowledges saves. A new field in the report would break older agents.
-pub const SAVES_CONTINUE: &str = ". Only checkpoints fail, so saves continue until its log is full";
-
 /// The observed condition of one replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ReplicaHealth {
@@ -32,8 +29,9 @@ impl ReplicaHealth {
 
     /// Returns whether the replica acknowledges saves now, even if it will soon have to refuse them.
     fn takes_saves(&self) -> bool {
-        let is_tolerated = |fault: &String| fault.ends_with(SAVES_CONTINUE);
-        self.report.as_ref().is_some_and(|report| report.number != 0 && report.fault.as_ref().is_none_or(is_tolerated))
+        self.report
+            .as_ref()
+            .is_some_and(|report| report.number != 0 && (report.fault.is_none() || report.saves_continue))
     }
 
     /// Returns whether nothing is wrong with the replica.
@@ -151,10 +149,10 @@ mod tests {
 
     #[test]
     fn the_store_is_available_while_only_checkpoints_fail() {
-        for (suffix, is_available) in [(SAVES_CONTINUE, true), ("", false)] {
-            let report = ReplicaReport { fault: Some(format!("no space{suffix}")), ..healthy_report() };
+        for saves_continue in [true, false] {
+            let report = ReplicaReport { fault: Some("no space".to_owned()), saves_continue, ..healthy_report() };
             let health = health(&[1, 2, 3], &[], &[1, 2, 3].map(|host| (host, report.clone())));
-            assert_eq!((health.is_available, health.may_lose), (is_available, 0));
+            assert_eq!((health.is_available, health.may_lose), (saves_continue, 0));
         }
     }
 

@@ -31,7 +31,7 @@ mod replica;
 
 pub use client::{ClientAction, ClientEvent, StateClient, StateOutcome};
 pub use copy::{CopyRecord, StateTable, Verdict, digest_of};
-pub use health::{ReplicaHealth, SAVES_CONTINUE, StoreHealth};
+pub use health::{ReplicaHealth, StoreHealth};
 pub use list::{ListedState, merged};
 pub use odeon_protocol::{replica::*, state::*};
 pub use planner::{Candidate, ReplicaPlanner, TOMBSTONE_SECONDS, purge};

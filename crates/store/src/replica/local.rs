@@ -6,8 +6,8 @@ use crate::{
     engine::{self, Batch, Engine, EngineError, Snapshot, StatePage},
 };
 use odeon_cluster::states::{
-    Cleanup, Condition, Duty, Opening, ReplicaCommand, ReplicaMark, ReplicaReport, ReplicaView, SAVES_CONTINUE,
-    StateAnswers, StateReply, StateRequest, StateSave, StateTable,
+    Cleanup, Condition, Duty, Opening, ReplicaCommand, ReplicaMark, ReplicaReport, ReplicaView, StateAnswers,
+    StateReply, StateRequest, StateSave, StateTable,
 };
 use odeon_protocol::{ConventionId, NodeId, Time, limits::STATE_REQUEST_BYTES};
 use odeon_sys::{clock::now, medium::Medium, reserve};
@@ -470,13 +470,16 @@ impl LocalReplica {
             let (mark, totals) = (engine.mark(), engine.totals());
             let serves =
                 self.is_current && self.opening.is_some_and(|opening| mark.serves(&self.view, self.me, opening));
-            let outlook = if engine.log_has_room() { SAVES_CONTINUE } else { "" };
+            let saves_continue = self.fault.is_none() && engine.checkpoint_fault().is_some() && engine.log_has_room();
+            let outlook =
+                if saves_continue { ". Only checkpoints fail, so saves continue until its log is full" } else { "" };
             let checkpoint_fault =
                 || engine.checkpoint_fault().map(|why| format!("{}: {why}{outlook}", self.medium.path().display()));
             report = ReplicaReport {
                 number: if serves { self.view.copies.number } else { 0 },
                 condition: mark.condition,
                 fault: report.fault.take().or_else(checkpoint_fault),
+                saves_continue,
                 digest: Some(totals.digest),
                 states: totals.states().count,
                 bytes: totals.states().bytes,

@@ -171,6 +171,7 @@ impl Replica {
         let number = summary.report.number;
         ReplicaReport {
             behind: catch_up.behind(number, summary.failed_writes),
+            saves_continue: summary.report.saves_continue && stalled.is_none(),
             fault: stalled.or(summary.report.fault),
             quiet_ms: now().since(summary.changed_at).as_millis() as u64,
             compared_seconds: catch_up.compared_at(number).map(|time| now().since(time).as_secs()),

@@ -5,7 +5,6 @@ use crate::workers::listeners::Listeners;
 use odeon_protocol::{
     WorkerId,
     api::{BuildReview, WorkerRow},
-    peer::WorkerInfo,
 };
 
 impl ProcessTable {
