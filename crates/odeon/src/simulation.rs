@@ -49,6 +49,7 @@ impl SimulatedWorker {
         inner.set_backend(Arc::new(LinkBackend(link.clone())));
         inner.own_block(placed);
         worker.types().for_each(|kind| inner.know(kind));
+        link.declare_types(worker.types());
         let inlet = Mutex::new(link.inlet());
         Self { system: System { inner }, link, inlet }
     }
@@ -64,7 +65,6 @@ impl SimulatedWorker {
         let welcome = handshake(socket, Introduction { hello, program: worker.program }, None).await?.welcome;
         let blocks = (welcome.block, welcome.placed_block);
         let process = Self::new((welcome.node, welcome.boot), blocks, &worker, tokio);
-        process.link.declare_types(worker.types());
         process.link.say(&ToAgent::Listening);
         Ok(process)
     }

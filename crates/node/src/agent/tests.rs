@@ -277,6 +277,7 @@ async fn with_worker() -> Played {
     let (mut worker, end) = processes.recv().await.unwrap();
     say_hello(&mut worker, Role::Worker).await;
     hear(&mut worker, |said| matches!(said, FromAgent::Welcome(_))).await;
+    say(&mut worker, &ToAgent::Movable { durable: Vec::new(), stateless: Vec::new() }).await;
     assert!(agent.ready().await);
     Played { agent, worker, end, _dir: dir }
 }
@@ -290,7 +291,7 @@ async fn a_worker_that_is_to_restart_while_its_agent_stops_only_stops() {
     hear(&mut client, |said| matches!(said, FromAgent::Welcome(_))).await;
     agent.stop.cancel();
     hear(&mut worker, |said| matches!(said, FromAgent::Stop)).await;
-    say(&mut client, &ToAgent::Admin { request: 1, json: r#"{"command":"workers restart","id":"u1"}"#.into() }).await;
+    say(&mut client, &ToAgent::Admin { request: 1, json: r#"{"command":"workers restart","id":"w1"}"#.into() }).await;
     hear(&mut worker, |said| matches!(said, FromAgent::Stop)).await;
     drop(worker);
     end.send_replace(Some(ExitCause::WorkerExited { code: 0 }));

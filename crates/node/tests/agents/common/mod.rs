@@ -207,7 +207,9 @@ impl Process {
 
     pub async fn worker(agent: &Agent, types: &[(&str, Policy)]) -> Self {
         let types = types.iter().map(|(name, policy)| type_info(name, policy.clone())).collect();
-        Self::join(agent, Role::Worker, types).await
+        let worker = Self::join(agent, Role::Worker, types).await;
+        worker.say(&ToAgent::Movable { durable: Vec::new(), stateless: Vec::new() });
+        worker
     }
 
     /// Returns the agent's response to a worker of another protocol version.
@@ -471,6 +473,8 @@ fn take(state: &mut State, outbox: &Outbox, me: Direct, frame: Frame) {
                 }
             }
             FromAgent::List { request } => answer(&ToAgent::Listed { request, actors: Vec::new() }),
+            FromAgent::ListMovable { request } => answer(&ToAgent::ListedMovable { request, actors: Vec::new() }),
+            FromAgent::Query { request, .. } => answer(&ToAgent::QueryAnswer { request, json: "null".into() }),
             message @ (FromAgent::Created { request, .. }
             | FromAgent::Found { request, .. }
             | FromAgent::Leased { request, .. }
