@@ -475,7 +475,7 @@ pub struct Token {
 }
 
 impl Token {
-    /// The `uses` that mark an admin's token as one for backups. The record cannot get another field (FL-1). Releases up to 0.1.2 create no
+    /// The `uses` that mark an admin's token as one for backups. The record cannot get another field. Releases up to 0.1.2 create no
     /// such token, and refuse it.
     pub const BACKUP_USES: Option<u32> = Some(0);
 

@@ -28,7 +28,7 @@ pub(crate) struct Budget {
     /// The gate for large frames from other agents.
     pub(crate) peers: FrameGate,
     /// Wakes the tick task when a gate closes, so that it measures again soon and can reopen the gate.
-    pub(super) shut: Arc<Notify>,
+    pub(super) gate_closed: Arc<Notify>,
     looked: Time,
     spent: bool,
 }
@@ -48,7 +48,7 @@ impl Budget {
         self.processes.set(all < AGENT_WAITING_BYTES);
         self.spent = all >= AGENT_BYTES_MAX;
         if was_open && !self.is_open() {
-            self.shut.notify_one();
+            self.gate_closed.notify_one();
         }
     }
 

@@ -88,12 +88,12 @@ impl RouterHandle {
     pub fn attach(&self, (process, name): (LinkedProcess, &str), socket: Socket, blocks: &[u64], then: impl FnOnce()) {
         let id = process.id;
         let outbox = Outbox::with_urgent_limit(HELD_BYTES, UNREAD_BYTES);
-        let (pace, deaf) = self.with(|router| router.attach(id, name.to_owned(), outbox.clone(), blocks));
+        let (pace, not_reading) = self.with(|router| router.attach(id, name.to_owned(), outbox.clone(), blocks));
         let gate = self.with(|router| router.budget.processes.clone());
         then();
         let (state, events) = (self.state.clone(), self.events.clone());
         self.spawn(async move {
-            let why = serve(&state, (process, pace), socket, (&outbox, gate), &deaf).await;
+            let why = serve(&state, (process, pace), socket, (&outbox, gate), &not_reading).await;
             let mut router = state.lock();
             router.now = odeon_sys::clock::now();
             router.lost(id, outbox.take_unsent());
@@ -135,7 +135,7 @@ impl RouterHandle {
     }
 
     /// Like [`RouterHandle::control`], but returns whether the process is attached.
-    pub fn control_if_there(&self, to: WorkerId, message: &FromAgent) -> bool {
+    pub fn try_send_control(&self, to: WorkerId, message: &FromAgent) -> bool {
         self.with(|router| {
             router.control(to, message);
             router.outbox(to).is_some()
@@ -349,7 +349,7 @@ impl RouterHandle {
     }
 
     async fn tick(&self) {
-        let shut = self.with(|router| router.budget.shut.clone());
+        let gate_closed = self.with(|router| router.budget.gate_closed.clone());
         loop {
             let pause = self.with(|router| {
                 router.tick();
@@ -357,7 +357,7 @@ impl RouterHandle {
             });
             tokio::select! {
                 () = time::sleep(pause) => {}
-                () = shut.notified() => {}
+                () = gate_closed.notified() => {}
             }
         }
     }
@@ -369,7 +369,7 @@ async fn serve(
     (process, pace): (LinkedProcess, Arc<Pace>),
     socket: Socket,
     (outbox, gate): (&Outbox, FrameGate),
-    deaf: &Notify,
+    not_reading: &Notify,
 ) -> Option<String> {
     let (reader, writer) = match socket.split() {
         Ok(halves) => halves,
@@ -379,7 +379,7 @@ async fn serve(
     let mut reading = Box::pin(read(state, process, Paced { reader, pace }, inlet));
     let written = tokio::select! {
         why = &mut reading => return why,
-        () = deaf.notified() => {
+        () = not_reading.notified() => {
             return Some(format!("the process is not reading its messages ({} MiB are queued)", outbox.queued() >> 20));
         }
         // The process may have exited while its last frames are still in flight, so continue to read below.

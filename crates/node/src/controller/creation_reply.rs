@@ -29,7 +29,7 @@ pub(super) fn reply_to(
 ) -> CreationReply {
     Box::new(move |result| {
         let placed = result.as_ref().map(|placement| placement.placed.clone()).map_err(Clone::clone);
-        let heard = router.control_if_there(process, &FromAgent::Created { request, result: placed });
+        let heard = router.try_send_control(process, &FromAgent::Created { request, result: placed });
         if let (false, Ok(unheard)) = (heard, result) {
             undo_creation(&events, &unheard);
         }

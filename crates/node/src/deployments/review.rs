@@ -306,7 +306,7 @@ impl Review {
     ) -> Option<ToAgent> {
         let worker = worker.worker?;
         let (request, answer) = self.questions.open(worker);
-        self.router.control_if_there(worker, &question(request)).then_some(())?;
+        self.router.try_send_control(worker, &question(request)).then_some(())?;
         timeout(within, answer).await.ok()?.ok()
     }
 }

@@ -65,7 +65,7 @@ impl StateTrials {
         let (request, answer) = self.questions.open(worker);
         if !self
             .router
-            .control_if_there(worker, &FromAgent::TryStates { request, type_name: type_name.to_owned(), states })
+            .try_send_control(worker, &FromAgent::TryStates { request, type_name: type_name.to_owned(), states })
         {
             return Err(exited());
         }

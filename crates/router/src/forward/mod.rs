@@ -79,7 +79,7 @@ struct LocalProcess {
     blocks: usize,
     pace: Arc<Pace>,
     /// Notified to close the link when the process has stopped reading.
-    deaf: Arc<Notify>,
+    not_reading: Arc<Notify>,
     /// How many chunks of large frames the process has read, and when that number last changed.
     taken: (u64, Time),
 }
@@ -94,7 +94,7 @@ impl LocalProcess {
     fn push_urgent(&self, write: impl FnOnce(&mut BytesMut)) {
         // A closed link needs no handling here, because its reader detects that.
         if self.outbox.try_push(Class::Urgent, write) == Err(PushError::Full) {
-            self.deaf.notify_one();
+            self.not_reading.notify_one();
         }
     }
 
@@ -114,7 +114,7 @@ impl LocalProcess {
         if waiting == 0 || taken != self.taken.0 {
             self.taken = (taken, now);
         } else if now.since(self.taken.1) >= LARGE_UNREAD_FOR {
-            self.deaf.notify_one();
+            self.not_reading.notify_one();
         }
     }
 }
@@ -189,11 +189,11 @@ impl Router {
         blocks: &[u64],
     ) -> (Arc<Pace>, Arc<Notify>) {
         blocks.iter().for_each(|block| self.table.lease(*block, id));
-        let (pace, deaf) = <(Arc<Pace>, Arc<Notify>)>::default();
-        let (blocks, kept) = (blocks.len(), (pace.clone(), deaf.clone()));
+        let (pace, not_reading) = <(Arc<Pace>, Arc<Notify>)>::default();
+        let (blocks, kept) = (blocks.len(), (pace.clone(), not_reading.clone()));
         let taken = (0, self.now);
         self.processes
-            .insert(id, LocalProcess { outbox, withheld: None, name, warned: false, blocks, pace, deaf, taken });
+            .insert(id, LocalProcess { outbox, withheld: None, name, warned: false, blocks, pace, not_reading, taken });
         kept
     }
 
@@ -501,7 +501,7 @@ impl Router {
             Ok(()) => self.sent(Towards::Process(process), header, &frame),
             Err(PushError::Full) => {
                 if class == Class::Urgent {
-                    state.deaf.notify_one();
+                    state.not_reading.notify_one();
                 }
                 let text =
                     format!("{} is reading its messages too slowly ({} MiB are queued)", state.name, HELD_BYTES >> 20);

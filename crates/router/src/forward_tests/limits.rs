@@ -63,7 +63,7 @@ fn large(kind: Kind, from: Direct, to: Direct, bytes: usize) -> Frame {
 async fn only_a_process_that_stops_reading_large_replies_is_disconnected() {
     let mut world = World::new();
     let (_, slow) = world.router.attach(WorkerId(3), "slow".into(), Outbox::default(), &[4]);
-    let (_, deaf) = world.router.attach(WorkerId(4), "deaf".into(), Outbox::default(), &[5]);
+    let (_, not_reading) = world.router.attach(WorkerId(4), "frozen".into(), Outbox::default(), &[5]);
     for block in [4, 5] {
         world.take(W1, &large(Kind::Reply, at(ME, 2, 1), at(ME, block, 1), 1 << 20));
     }
@@ -76,7 +76,7 @@ async fn only_a_process_that_stops_reading_large_replies_is_disconnected() {
         world.router.tick();
     }
     let told = |notify: Arc<Notify>| async move { timeout(Duration::from_millis(1), notify.notified()).await.is_ok() };
-    assert!(told(deaf).await && !told(slow).await);
+    assert!(told(not_reading).await && !told(slow).await);
 }
 
 #[tokio::test]

@@ -1,4 +1,4 @@
-//! Keeps cuts of the store open while exports read tables from them, so that an actor's rows and its other fields are of one moment.
+//! Holds snapshots of the store open, so that an export of an actor's rows and its other fields is consistent.
 
 use crate::StateCut;
 use odeon_cluster::table::PageReply;

@@ -1,4 +1,4 @@
-//! Carries out the consequences when a unit gets an order, waits for its next launch, or ends.
+//! Handles commands to supervised workers, and their restarts and exits.
 
 use super::orders::{Backoff, Ordered};
 use crate::{controller::Controller, workers::UnitOrder};
