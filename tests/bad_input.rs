@@ -23,7 +23,8 @@ fn refused(convention: &Convention, args: &[&str], says: &[&str]) {
 fn invalid_tokens_are_refused() {
     let convention = Convention::one(&[]);
     let other = Convention::one(&[]);
-    let (here, foreign) = (convention.agents[0].quic.as_str(), other.token("member"));
+    let here = convention.agents[0].quic.as_str();
+    let foreign = other.token("member");
     let good = convention.token("member");
     let wrong_secret = format!("{}aaaa", &good[..good.len() - 4]);
     refused(&convention, &["--join", here, "--token", "nonsense"], &["token"]);
@@ -43,13 +44,15 @@ fn invalid_tokens_are_refused() {
 fn spent_tokens_and_an_address_of_another_cluster_are_refused() {
     let mut convention = Convention::one(&[]);
     let other = Convention::one(&[]);
-    let (here, foreign) = (convention.agents[0].quic.clone(), other.agents[0].quic.clone());
+    let here = convention.agents[0].quic.clone();
+    let foreign = other.agents[0].quic.clone();
     let made = |more: &[&str]| {
         let made = convention.agents[0].json(&[&["token", "create"], more].concat());
         made["token"].as_str().expect("a token").to_owned()
     };
     // The order matters, because creating a token removes the expired ones.
-    let (once, brief) = (made(&["--uses", "1"]), made(&["--ttl", "1s"]));
+    let once = made(&["--uses", "1"]);
+    let brief = made(&["--ttl", "1s"]);
     // The first address leads to another cluster, as after a host was bootstrapped again. The agent still tries the next one.
     let both = format!("{foreign},{here}");
     let (name, ip, data) = convention.next_place();
@@ -124,7 +127,8 @@ fn a_port_in_use_and_a_foreign_data_directory() {
     assert_eq!(in_use.code, 1, "{in_use:?}");
     assert!(in_use.err.contains(&port), "{in_use:?}");
     let other = tempfile::tempdir().expect("a directory");
-    let (fresh, token) = (other.path().to_str().expect("UTF-8"), convention.token("voter"));
+    let fresh = other.path().to_str().expect("UTF-8");
+    let token = convention.token("voter");
     let join = ["--join", &convention.agents[0].quic, "--token", &token];
     let joiner =
         run(&[&["agent", "--http", "off", "--listen", &port, "--data", fresh, "--name", "y"], &join[..]].concat());

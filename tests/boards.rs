@@ -17,7 +17,8 @@ pub(crate) fn runs(default: usize) -> usize {
 /// Starts the cluster, and passes `args` to the voters.
 pub(crate) fn start(args: &[&str]) -> Convention {
     let mut convention = Convention::start(3, args);
-    let (token, probe) = (convention.token("member"), executable("probe"));
+    let token = convention.token("member");
+    let probe = executable("probe");
     convention.spawn(&token, &["--worker", probe.to_str().expect("UTF-8")]).ready();
     convention
 }

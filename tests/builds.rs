@@ -26,7 +26,8 @@ fn says(agent: &Agent, text: &str) {
 fn a_host_of_another_protocol_version_gets_a_clear_error() {
     let apart = build("ODEON_APART", "next-protocol");
     let mut convention = Convention::start(2, &[]);
-    let (peer, token) = (convention.agents[0].quic.clone(), convention.token("voter"));
+    let peer = convention.agents[0].quic.clone();
+    let token = convention.token("voter");
 
     let (name, ip, data) = convention.next_place();
     let args = ["--join", &peer, "--token", &token];

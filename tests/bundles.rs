@@ -55,11 +55,13 @@ fn a_script_is_run_by_the_interpreter_of_its_virtualenv() {
 
 #[test]
 fn a_bundle_runs_on_the_hosts_that_have_its_interpreter() {
-    let (project, mut convention) = (Project::new(), Convention::one(&[]));
+    let project = Project::new();
+    let mut convention = Convention::one(&[]);
     says(&project.odeon(&convention.agents[0], "deploy shop/app.py"), false, "cannot run on h1, because");
     let token = convention.token("member");
     convention.spawn(&token, &["--python", &project.path("venv/bin/python")]).ready();
-    let (h1, h2) = (&convention.agents[0], &convention.agents[1]);
+    let h1 = &convention.agents[0];
+    let h2 = &convention.agents[1];
     assert_eq!(h2.json(&["capability", "list"])[0]["from"], "found");
     wait_for("the capability", || {
         let hosts = h1.json(&["hosts"]);

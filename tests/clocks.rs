@@ -31,7 +31,8 @@ fn at(offset: &str, directory: &Path) -> PathBuf {
 fn the_error_for_a_wrong_clock_shows_both_times() {
     let scripts = tempfile::tempdir().expect("a directory");
     let convention = Convention::one(&[]);
-    let (peer, token) = (convention.agents[0].quic.clone(), convention.token("voter"));
+    let peer = convention.agents[0].quic.clone();
+    let token = convention.token("voter");
     for (offset, says) in [("-9d", "the certificate is not valid before 20"), ("+9d", "the certificate expired at 20")]
     {
         let (name, ip, data) = convention.next_place();
@@ -108,9 +109,11 @@ fn the_idempotency_keys_of_earlier_formats_are_honoured_within_their_day() {
 }
 
 fn assert_key_is_honoured(format: &str, used_at_seconds: u64) {
-    let (data, probe) = (copy_of_data(format), format!("{} workflows v1", executable("probe").display()));
+    let data = copy_of_data(format);
+    let probe = format!("{} workflows v1", executable("probe").display());
     let offset = (used_at_seconds + 3600).cast_signed() - (workflows::unix_millis() / 1000).cast_signed();
-    let (program, quic) = (at(&format!("{offset:+}"), data.path()), free_address("127.0.9.3"));
+    let program = at(&format!("{offset:+}"), data.path());
+    let quic = free_address("127.0.9.3");
     let mut agent = Agent::spawn_of(&program, "h1", &quic, &data.path().join("h1"), &["--worker", &probe]);
     agent.ready();
     let repeated = agent.json(&["ask", "probe.careful/keyed", "Raise", r#"{"by": 7}"#, "--idempotency-key", "once"]);

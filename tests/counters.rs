@@ -125,7 +125,8 @@ fn the_messages_of_surviving_workers_add_up_after_a_kill() {
     kill(pid);
     wait_for("the worker to die", || (!alive(pid)).then_some(()));
     let sent = relay(one, &relay_one, &sequence, 100);
-    let (lost, back) = (sent["unsettled"].as_u64().expect("a number"), sent["returned"].as_u64().expect("a number"));
+    let lost = sent["unsettled"].as_u64().expect("a number");
+    let back = sent["returned"].as_u64().expect("a number");
     assert_eq!((&sent["accepted"], lost + back), (&json!(100), 100), "{sent}");
     let name = format!("worker of {host}, pid {pid}");
     let ended = [CountedProcess { name: name.clone(), life: Life::Silent, counts }];

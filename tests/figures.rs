@@ -79,12 +79,14 @@ fn millions_of_actors_of_which_most_are_archived() {
     let args = ["--worker", &worker(1), "--worker", &sleepers];
     let mut convention = boards::start(&args);
     let ask_crowd = |convention: &Convention, message: &str, fields: Value| {
-        let (agent, fields) = (&convention.agents[0], fields.to_string());
+        let agent = &convention.agents[0];
+        let fields = fields.to_string();
         let crowd = agent.json(&["create", "probe.sleeper.crowd"])["address"].as_str().expect("an address").to_owned();
         agent.odeon(&["ask", &crowd, message, &fields, "--timeout", "5m"]).json()
     };
     fill(&convention, "probe.board/", 20_000);
-    let (totals, mut created) = (env::var("ODEON_ACTORS").unwrap_or_else(|_| "300000,3000000".to_owned()), 0);
+    let totals = env::var("ODEON_ACTORS").unwrap_or_else(|_| "300000,3000000".to_owned());
+    let mut created = 0;
     for total in totals.split(',').map(|total| total.parse::<u64>().expect("a number")) {
         for from in (created..total).step_by(STEP as usize) {
             let rate = ask_crowd(&convention, "Populate", json!({ "from": from, "until": total.min(from + STEP) }));

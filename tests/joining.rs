@@ -11,7 +11,8 @@ fn text(path: &Path) -> &str {
 fn an_agent_waits_for_a_valid_token_file_and_the_doctor_reports_it() {
     let convention = Convention::one(&[]);
     let (name, ip, data) = convention.next_place();
-    let (file, here) = (data.with_extension("token"), convention.agents[0].quic.clone());
+    let file = data.with_extension("token");
+    let here = convention.agents[0].quic.clone();
     let old = convention.token("member");
     let id = convention.agents[0].json(&["token", "list"])[0]["id"].as_str().expect("an id").to_owned();
     assert_eq!(convention.agents[0].odeon(&["token", "revoke", &id]).code, 0);
@@ -33,7 +34,8 @@ fn an_agent_waits_for_a_valid_token_file_and_the_doctor_reports_it() {
 #[test]
 fn a_host_that_lost_its_data_rejoins_under_its_name() {
     let mut convention = Convention::start(3, &[]);
-    let (token, peer) = (convention.token("voter"), convention.agents[0].quic.clone());
+    let token = convention.token("voter");
+    let peer = convention.agents[0].quic.clone();
     let join = ["--join", &peer, "--token", &token];
     let id = |convention: &Convention| {
         let hosts = convention.agents[0].json(&["hosts"]);
@@ -42,7 +44,9 @@ fn a_host_that_lost_its_data_rejoins_under_its_name() {
         there.map(|host| host["id"].clone())
     };
     let before = id(&convention).expect("h3 is up");
-    let (name, ip, data) = ("h3", "127.0.0.1:0", tempfile::tempdir().expect("a directory"));
+    let name = "h3";
+    let ip = "127.0.0.1:0";
+    let data = tempfile::tempdir().expect("a directory");
     // Another agent cannot take the name of a running host.
     let mut other = Agent::spawn_at(name, ip, data.path(), &join);
     let refused = other.ends();

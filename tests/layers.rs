@@ -15,7 +15,8 @@ fn identifiers(text: &str) -> impl Iterator<Item = &str> {
 /// Returns the first segment of the path at the start of `text`, or of each path in a group such as `{a::B, c::{D, E}}`.
 fn first_segments(text: &str) -> Vec<&str> {
     let Some(group) = text.strip_prefix('{') else { return identifiers(text).take(1).collect() };
-    let (mut starts, mut depth) = (vec![0], 0);
+    let mut starts = vec![0];
+    let mut depth = 0;
     for (at, letter) in group.char_indices() {
         match letter {
             '{' => depth += 1,
@@ -47,10 +48,12 @@ fn root_names(lib: &str) -> BTreeMap<&str, &str> {
 fn imports(files: &[(String, String)]) -> Imports {
     let code = |text: &str| text.lines().filter_map(|line| line.split("//").next()).collect::<Vec<_>>().join("\n");
     let lib = files.iter().find(|(path, _)| path == "lib.rs").map(|(_, text)| code(text)).unwrap_or_default();
-    let (names, mut imports) = (root_names(&lib), Imports::new());
+    let names = root_names(&lib);
+    let mut imports = Imports::new();
     for (path, text) in files.iter().filter(|(path, _)| path != "lib.rs") {
         let segments: Vec<&str> = path.trim_end_matches(".rs").trim_end_matches("/mod").split('/').collect();
-        let (text, to_root) = (code(text), format!("\nuse {}", "super::".repeat(segments.len())));
+        let text = code(text);
+        let to_root = format!("\nuse {}", "super::".repeat(segments.len()));
         let paths = text.split("crate::").skip(1).chain(text.split(&to_root).skip(1));
         let used = paths.flat_map(first_segments).filter_map(|name| names.get(name).copied());
         imports

@@ -60,7 +60,8 @@ fn a_host_that_left_or_was_evicted_cannot_rejoin() {
     assert_eq!(convention.agents[0].json(&["status"])["voters"].as_array().map(Vec::len), Some(1), "{hosts}");
 
     // If former hosts had the same name, the name refers to the current one.
-    let (way_in, token) = (convention.agents[0].quic.clone(), convention.token("member"));
+    let way_in = convention.agents[0].quic.clone();
+    let token = convention.token("member");
     for _ in 0..4 {
         std::fs::remove_dir_all(&convention.agents[2].data).expect("its own directory");
         convention.agents[2].again(&["--join", &way_in, "--token", &token]);
@@ -129,7 +130,8 @@ fn leaving_while_another_voter_is_down_preserves_the_quorum() {
         // The leader is usually the first host, but on a busy machine another one may have been elected.
         let leader = convention.agents.iter().position(|agent| status["leader"] == agent.name.as_str());
         let leader = leader.expect("a leader by name");
-        let (next, lost) = ((leader + 1) % 3, (leader + 2) % 3);
+        let next = (leader + 1) % 3;
+        let lost = (leader + 2) % 3;
         let (leaves, stays) = if leader_leaves { (leader, next) } else { (next, leader) };
         convention.agents[lost].kill();
         assert_eq!(convention.agents[leaves].odeon(&["leave"]).code, 0);
@@ -217,7 +219,8 @@ fn without_a_quorum_names_are_refused_and_everything_else_continues() {
     convention.agents[1].again(&worker);
     grants(&convention.agents[0], "now");
     // A refused request is not carried out later.
-    let (hosts, names) = (convention.agents[0].json(&["hosts"]), convention.agents[0].json(&["names"]));
+    let hosts = convention.agents[0].json(&["hosts"]);
+    let names = convention.agents[0].json(&["names"]);
     assert!(
         !all(&hosts, "state").contains("\"left\"") && !all(&names, "name").contains("\"too-early\""),
         "{hosts} {names}"

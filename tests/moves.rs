@@ -58,7 +58,8 @@ fn a_stopping_worker_returns_the_messages_that_are_in_transit() {
 #[test]
 fn drain_and_move_lose_nothing_under_load() {
     let convention = boards::start(&["--worker", &worker(1)]);
-    let (h1, game) = (&convention.agents[0], Game::begin(&convention, "probe.board.lazy", 60, 600));
+    let h1 = &convention.agents[0];
+    let game = Game::begin(&convention, "probe.board.lazy", 60, 600);
     score(h1, "probe.board.plain/a", 0);
     for board in ["probe.board.plain/a", "probe.board.lazy/0"] {
         assert_eq!(h1.json(&["move", board, "h2"])["host"], "h2");

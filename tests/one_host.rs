@@ -156,7 +156,8 @@ fn an_actor_in_its_own_process_crashes_alone() {
     let children = host.ask("p", "Spawn", r#"{"n": 2, "type": "probe.alone"}"#);
     let [first, second] = [0, 1].map(|index| children[index].as_str().expect("an address").to_owned());
     let pid_of = |target: &str| host.ask(target, "Echo", r#"{"text": "x"}"#)["pid"].as_u64().expect("a pid");
-    let (victim, other) = (pid_of(&first), pid_of(&second));
+    let victim = pid_of(&first);
+    let other = pid_of(&second);
     host.odeon(&["create", "probe.echo", "--name", "e"]);
     let shared = pid_of("e");
     assert!(victim != other && victim != shared && other != shared, "{victim} {other} {shared}");

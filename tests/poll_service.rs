@@ -59,7 +59,9 @@ fn every_response_is_counted_once_while_questions_move() {
     let output = replay.output().expect("poll starts");
     let said = String::from_utf8_lossy(&output.stdout);
     let report: Value = serde_json::from_str(&said).unwrap_or_else(|error| panic!("{error}: {output:?}"));
-    let (accepted, failures, mismatches) = (&report["accepted"], &report["failures"], &report["mismatches"]);
+    let accepted = &report["accepted"];
+    let failures = &report["failures"];
+    let mismatches = &report["mismatches"];
     let logs = || convention.agents.iter().map(|agent| format!("{}:\n{}", agent.name, agent.log())).collect::<String>();
     assert_eq!((accepted, failures, mismatches), (&5_664.into(), &0.into(), &0.into()), "{report}\n{}", logs());
     let names = convention.agents[0].json(&["names"]);
@@ -90,7 +92,8 @@ fn front_of(agent: &Agent) -> String {
 fn load<'a>(agents: impl Iterator<Item = &'a Agent>, words: &str) -> Child {
     let fronts: Vec<_> = agents.map(front_of).collect();
     let watched = || http(&fronts[0], "GET /analytics/load,%20watched%200", "");
-    let (before, mut command) = (watched(), Command::new(executable("poll")));
+    let before = watched();
+    let mut command = Command::new(executable("poll"));
     command
         .args(["load", "--json", "--polls", "100"])
         .args(words.split(' '))

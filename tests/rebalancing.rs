@@ -23,7 +23,8 @@ fn an_operator_rebalances_hosts_that_do_not_do_it_by_themselves() {
     let token = convention.token("member");
     convention.spawn(&token, &args).ready();
 
-    let (first, second) = (&convention.agents[0], &convention.agents[1]);
+    let first = &convention.agents[0];
+    let second = &convention.agents[1];
     let plan = wait_within(Duration::from_secs(10), "a plan", || {
         Some(second.json(&["rebalance", "--dry-run"])[0].take()).filter(|plan| plan["moves"][0]["count"] == 7)
     });
@@ -46,7 +47,8 @@ fn a_host_that_stalls_is_named_as_left_out_and_gets_its_share_afterwards() {
     (0..20).for_each(|key| drop(boards::score(&convention.agents[0], &format!("probe.board/{key}"), 0)));
     let token = convention.token("member");
     convention.spawn(&token, &args).ready();
-    let (first, second) = (&convention.agents[0], &convention.agents[1]);
+    let first = &convention.agents[0];
+    let second = &convention.agents[1];
     let plan = || first.json(&["rebalance", "--dry-run"])[0].take();
     wait_for("a plan", || (plan()["moves"][0]["count"] == 10).then_some(()));
 
@@ -96,7 +98,8 @@ fn a_fourth_host_that_joins_under_load_gets_its_share() {
     let count = |convention: &Convention| host(convention).json(&["status"])["names"].as_u64();
     wait_within(Duration::from_secs(120), "all boards", || (count(&convention)? >= BOARDS as u64).then_some(()));
 
-    let (token, began) = (convention.token("member"), Instant::now());
+    let token = convention.token("member");
+    let began = Instant::now();
     convention.spawn(&token, &args).ready();
     let share = wait_within(Duration::from_secs(60), "the moves to end", || {
         game.await_progress(&convention);
@@ -159,8 +162,8 @@ fn an_operator_sees_why_hot_actors_would_move_and_moves_them() {
 fn twenty_hot_actors_among_ten_thousand_spread_and_then_stay() {
     let worker = boards::worker(1);
     let convention = boards::start(&["--worker", &worker]);
-    let (quiet, hot) =
-        (Game::begin(&convention, "probe.board", 9980, 200), begin_hot_game(&convention, "probe.board", 2000));
+    let quiet = Game::begin(&convention, "probe.board", 9980, 200);
+    let hot = begin_hot_game(&convention, "probe.board", 2000);
     let began = Instant::now();
     let work = wait_within(Duration::from_secs(60), "no host to have half of the work", || {
         hot.await_progress(&convention);
@@ -179,7 +182,8 @@ fn twenty_hot_actors_among_ten_thousand_spread_and_then_stay() {
         let names = host(&convention).json(&["names"]);
         Vec::from_iter(names.as_array().unwrap().iter().map(|name| json!([name["name"], name["host"], name["epoch"]])))
     };
-    let (before, until) = (places(), Instant::now() + Duration::from_secs(60));
+    let before = places();
+    let until = Instant::now() + Duration::from_secs(60);
     while Instant::now() < until {
         hot.await_progress(&convention);
     }

@@ -144,7 +144,9 @@ fn a_surviving_voter_recovers_the_names_and_refuses_the_lost_voters() {
 
 /// Makes the wiped hosts rejoin under their old names, as voters.
 fn rejoin(convention: &mut Convention) {
-    let (token, peer, probe) = (convention.token("voter"), convention.agents[0].quic.clone(), probe());
+    let token = convention.token("voter");
+    let peer = convention.agents[0].quic.clone();
+    let probe = probe();
     for index in [1, 2] {
         convention.agents[index].again(&["--join", &peer, "--token", &token, "--worker", &probe]);
     }
@@ -190,7 +192,8 @@ fn a_live_cluster_cannot_be_superseded() {
 #[test]
 fn a_restored_cluster_is_not_superseded_by_the_same_backup() {
     let mut convention = Convention::one(&[]);
-    let (quic, old) = (convention.agents[0].quic.clone(), convention.agents[0].data.clone());
+    let quic = convention.agents[0].quic.clone();
+    let old = convention.agents[0].data.clone();
     let [file, first, second] = ["backup", "first", "second"].map(|name| old.with_extension(name));
     convention.agents[0].json(&["backup", text(&file)]);
     convention.agents[0].kill();
@@ -225,7 +228,8 @@ fn a_backup_is_restored_on_a_new_host() {
     refuses_what_is_damaged(&file, &data);
     let restored = odeon(&["restore", text(&file), "--data", text(&data), "--name", "h1", "--json"]).json();
     assert_eq!(restored["names"], 2, "{restored}");
-    let (quic, old) = (convention.agents[0].quic.clone(), convention.agents[0].data.clone());
+    let quic = convention.agents[0].quic.clone();
+    let old = convention.agents[0].data.clone();
     convention.agents[0] = Agent::spawn_at("h1", &quic, &data, &worker);
     convention.agents[0].ready();
     // The declarations are restored, the member has followed, and its anonymous actor is unchanged.

@@ -186,7 +186,8 @@ fn exported_metrics() -> Names {
 
 #[test]
 fn every_metric_is_documented() {
-    let (page, metrics) = (read("docs/metrics.md"), exported_metrics());
+    let page = read("docs/metrics.md");
+    let metrics = exported_metrics();
     let catalog = page.replace(section(&page, "What to alert on"), "");
     let listed = rows(&catalog).iter().map(|row| format!("{} {}", row[0].trim_matches('`'), row[1])).collect();
     assert_documented("metrics.md", &metrics, &listed, 50);
@@ -352,7 +353,8 @@ fn markdown_is_parsed_like_mdbook_does() {
 
 #[test]
 fn every_relative_link_has_a_target() {
-    let (mut count, mut broken) = (0, Vec::new());
+    let mut count = 0;
+    let mut broken = Vec::new();
     for page in pages() {
         for link in relative_links(&read(&page)) {
             count += 1;
@@ -393,7 +395,8 @@ fn the_manual_avoids_the_old_dialect() {
 /// Only rustdoc and mdBook hide lines that begin with `# `. Other Markdown viewers show them as part of the example.
 #[test]
 fn no_rust_example_has_a_hidden_line() {
-    let (mut count, mut hidden) = (0, Vec::new());
+    let mut count = 0;
+    let mut hidden = Vec::new();
     for page in pages() {
         for (index, (line, language)) in lines_with_language(&read(&page)).into_iter().enumerate() {
             if language.is_some_and(|language| language.starts_with("rust")) {

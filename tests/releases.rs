@@ -27,9 +27,12 @@ fn releases_notes_and_fixtures_agree() {
     assert_eq!(words_after(&notes, "## Upgrading to "), versions[..versions.len() - 1]);
     assert_eq!(words_after(&read("Cargo.toml"), "version = \""), versions[..1]);
 
-    let (fixtures, released) = (read("tests/data/README.md"), &rows[1..]);
+    let fixtures = read("tests/data/README.md");
+    let released = &rows[1..];
     for row in released {
-        let (version, commit, format) = (row[0], row[1], row[2]);
+        let version = row[0];
+        let commit = row[1];
+        let format = row[2];
         assert!(fixtures.contains(&format!("`{format}` was written by {version} (`{commit}`)")), "{row:?}");
         assert!(path(&format!("tests/data/{format}/h1/directory.redb")).exists(), "{row:?}");
         // The first release has no durable state that an upgrade could lose.

@@ -51,9 +51,11 @@ fn idle_cost(convention: &Convention) -> IdleCost {
     let hosts = convention.agents.len();
     // In a large cluster, the measured period includes the handshakes with which gossip slowly connects all hosts.
     std::thread::sleep(IDLE_MEASURED / 2);
-    let (before, began) = (counters(convention), Instant::now());
+    let before = counters(convention);
+    let began = Instant::now();
     std::thread::sleep(IDLE_MEASURED);
-    let (after, seconds) = (counters(convention), began.elapsed().as_secs_f64());
+    let after = counters(convention);
+    let seconds = began.elapsed().as_secs_f64();
     let each = |index: usize, among: usize| (after[index] - before[index]) / among as f64 / seconds;
     IdleCost {
         member_cpu_ms: each(0, hosts - VOTERS),
@@ -126,7 +128,8 @@ fn measure(hosts: usize) -> IdleCost {
 fn an_idle_member_of_a_hundred_hosts_costs_at_most_twice_as_much_as_one_of_ten() {
     let sizes = std::env::var("ODEON_HOSTS").unwrap_or_else(|_| "10,30,100".to_owned());
     let costs: Vec<_> = sizes.split(',').map(|hosts| measure(hosts.parse().unwrap())).collect();
-    let (small, large) = (costs[0], costs[costs.len() - 1]);
+    let small = costs[0];
+    let large = costs[costs.len() - 1];
     assert!(large.member_cpu_ms <= 2.0 * small.member_cpu_ms, "{costs:?}");
     assert!(large.sent_bytes <= 2.0 * small.sent_bytes && large.sent_packets <= 2.0 * small.sent_packets, "{costs:?}");
     // A voter serves every host, but its cost must not grow faster than their number.

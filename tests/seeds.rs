@@ -33,8 +33,9 @@ impl Site {
     }
 
     fn start(&self, name: &str, address: &str, secret: &str, more: &[&str]) -> Agent {
-        let (join, secret, probe) =
-            (self.addresses.join(","), self.path(secret), executable("probe").display().to_string());
+        let join = self.addresses.join(",");
+        let secret = self.path(secret);
+        let probe = executable("probe").display().to_string();
         let args = ["--join", &join, "--expect", "3", "--secret-file", &secret, "--worker", &probe];
         Agent::spawn_at(name, address, &self.root.path().join(name), &[&args, more].concat())
     }
@@ -63,7 +64,8 @@ fn wipe(agent: &mut Agent) {
 #[test]
 fn seeds_explain_each_mistake_and_form_one_cluster_once_it_is_corrected() {
     let site = Site::new();
-    let (h1, h2) = (site.seed(0), site.seed(1));
+    let h1 = site.seed(0);
+    let h2 = site.seed(1);
     until_it_waits_for(&h1, "only 2 of the 3 seeds");
     until_it_waits_for(&h1, &format!("{}: no reply. Check that its agent runs, and that UDP port", site.addresses[2]));
     let h3 = site.start("h3", &site.addresses[2], "secret", &["--advertise", &free_address("127.0.0.1")]);
@@ -141,7 +143,8 @@ fn a_second_cluster_at_a_join_address_is_a_problem_while_it_exists() {
 
 #[test]
 fn a_second_machine_with_the_name_of_a_member_replaces_it_only_after_an_eviction() {
-    let (site, elsewhere) = (Site::new(), Site::new());
+    let site = Site::new();
+    let elsewhere = Site::new();
     let [h1, h2, mut h3] = site.form();
     let elsewhere = Site { addresses: site.addresses.clone(), ..elsewhere };
     let start_twin = || elsewhere.start("h3", "127.0.0.2:0", &site.path("secret"), &[]);
@@ -152,7 +155,8 @@ fn a_second_machine_with_the_name_of_a_member_replaces_it_only_after_an_eviction
     let is_dead = || [&h1, &h2].iter().any(|agent| agent.log().contains("host declared dead"));
     wait_within(Duration::from_secs(90), "the host to be declared dead", || is_dead().then_some(()));
     // This is the first status since the kill, but the problem is older.
-    let (asked, status) = (unix_millis(), h1.json(&["status"]));
+    let asked = unix_millis();
+    let status = h1.json(&["status"]);
     let replica = status["problems"].as_array().into_iter().flatten().find(|problem| problem["kind"] == "replica");
     assert!(replica.and_then(|problem| problem["since"].as_u64()).is_some_and(|since| since < asked), "{status}");
     let mut twin = start_twin();

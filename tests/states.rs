@@ -81,7 +81,8 @@ fn states_are_exported_and_imported() {
 
 #[test]
 fn an_oversized_state_is_reported_until_it_shrinks() {
-    let (worker, address) = (worker(), free_address("127.0.0.1"));
+    let worker = worker();
+    let address = free_address("127.0.0.1");
     let convention = Convention::one(&[&worker[0], &worker[1], "--http", &address]);
     let agent = &convention.agents[0];
     let is_counted = || http(&address, "GET /metrics", "").1.contains(r#"odeon_states_unsaved{type="probe.saved"} 1"#);

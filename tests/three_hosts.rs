@@ -42,7 +42,8 @@ fn two_hundred_creations_of_one_name_give_one_actor() {
 
 #[test]
 fn names_move_if_their_worker_no_longer_starts() {
-    let (probe, folder) = (executable("probe"), tempfile::tempdir().expect("a folder"));
+    let probe = executable("probe");
+    let folder = tempfile::tempdir().expect("a folder");
     let copy = folder.path().join("probe");
     std::fs::copy(&probe, &copy).expect("a copy of the worker");
     let mut convention = Convention::one(&["--worker", copy.to_str().expect("UTF-8")]);

@@ -171,7 +171,8 @@ fn the_demo_and_the_tests_share_their_build() {
         let arguments = ["tree", "--edges", edges, "--prefix", "none", "--format", "{p} {f}"];
         cargo(&[&arguments[..], more].concat()).lines().map(|line| line.replace(" (*)", "")).collect()
     };
-    let (demo, tests) = (resolve("normal,build", &[]), resolve("normal,build,dev", &["--workspace"]));
+    let demo = resolve("normal,build", &[]);
+    let tests = resolve("normal,build,dev", &["--workspace"]);
     let compiled_twice: Vec<_> = demo.difference(&tests).collect();
     assert!(compiled_twice.is_empty(), "enable the tests' features in crates/testkit/Cargo.toml: {compiled_twice:?}");
 }

@@ -63,7 +63,8 @@ struct Guarded {
 
 impl Guarded {
     fn start(more: &[&str]) -> Self {
-        let (files, address) = (tempfile::tempdir().expect("a folder"), free_address("127.0.0.1"));
+        let files = tempfile::tempdir().expect("a folder");
+        let address = free_address("127.0.0.1");
         let [full, read] = ["full", "read"].map(|token| {
             fs::write(files.path().join(token), token).expect("it can be written");
             files.path().join(token).display().to_string()
@@ -76,7 +77,8 @@ impl Guarded {
 
     /// Returns the head of the response in lower case. It does not wait for the body, because a topic never ends.
     fn head(&self, token: &str, request: &str) -> String {
-        let (line, headers) = (format!("{request} HTTP/1.1"), format!("authorization: Bearer {token}\r\n"));
+        let line = format!("{request} HTTP/1.1");
+        let headers = format!("authorization: Bearer {token}\r\n");
         let stream = Request { line: &line, headers: &headers, ..Request::default() }.open(&self.address);
         let lines = BufReader::new(stream.expect("it connects")).lines().map_while(Result::ok);
         Vec::from_iter(lines.take_while(|line| !line.is_empty())).join("\n").to_lowercase()
@@ -139,7 +141,8 @@ fn a_changed_token_file_replaces_the_token() {
 
 #[test]
 fn an_agent_is_alive_but_not_ready_while_it_joins_and_before_it_stops() {
-    let (convention, address) = (Convention::one(&[]), free_address("127.0.0.1"));
+    let convention = Convention::one(&[]);
+    let address = free_address("127.0.0.1");
     let (name, ip, data) = convention.next_place();
     let file = data.with_extension("token").display().to_string();
     let args = ["--join", &convention.agents[0].quic, "--token-file", &file, "--http", &address, "--stop-delay", "1h"];

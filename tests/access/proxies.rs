@@ -46,8 +46,10 @@ fn https_follows_a_renewed_certificate_and_survives_a_broken_one() {
 #[test]
 #[ignore = "needs nginx, openssl and curl"]
 fn the_dashboard_and_a_topic_work_behind_nginx() {
-    let (agent, front) = (Guarded::start(&[]), free_address("127.0.0.1"));
-    let (folder, [cert, _]) = (agent.files.path(), certificate(agent.files.path()));
+    let agent = Guarded::start(&[]);
+    let front = free_address("127.0.0.1");
+    let folder = agent.files.path();
+    let [cert, _] = certificate(agent.files.path());
     let server = include_str!("../../deploy/nginx.conf").replace("/etc/odeon/", "");
     let server = server.replace("listen 443", &format!("listen {front}")).replace("10.0.0.1:7480", &agent.address);
     let config = format!("daemon off; master_process off; pid pid; events {{}} http {{ access_log off;\n{server} }}");
@@ -75,7 +77,8 @@ fn prometheus_scrapes_with_the_read_only_token() {
                    -addext subjectAltName=DNS:odeon";
     body(Command::new("openssl").args(request.split(' ')).current_dir(&secrets)).expect("a certificate");
     let [cert, key] = ["cert.pem", "key.pem"].map(|name| secrets.path().join(name).display().to_string());
-    let (agent, address) = (Guarded::start(&["--http-cert", &cert, "--http-key", &key]), free_address("127.0.0.1"));
+    let agent = Guarded::start(&["--http-cert", &cert, "--http-key", &key]);
+    let address = free_address("127.0.0.1");
     let (config, _) = include_str!("../../deploy/prometheus.yaml").split_once("targets:").expect("it has targets");
     let config =
         format!("{}targets: ['{}']\n", config.replace("read-token", "read").replace("cert.pem", &cert), agent.address);

@@ -91,7 +91,8 @@ impl Machine {
     #[track_caller]
     fn typed(&self, line: &str) -> (String, String) {
         let Output { status, stdout, stderr } = self.command(line).stdin(Stdio::null()).output().expect("it starts");
-        let (out, err) = (String::from_utf8_lossy(&stdout), String::from_utf8_lossy(&stderr));
+        let out = String::from_utf8_lossy(&stdout);
+        let err = String::from_utf8_lossy(&stderr);
         assert!(status.success(), "{line}: {status}\n{out}\n{err}");
         (out.into_owned(), err.into_owned())
     }
@@ -168,7 +169,8 @@ fn home() -> TempDir {
 
 #[test]
 fn getting_started_with_dev() {
-    let (home, mut page) = (home(), Page::open("docs/getting-started.md"));
+    let home = home();
+    let mut page = Page::open("docs/getting-started.md");
     // `.ci/run` has a step for the demo, and the programs are already built.
     page.take("cargo run -- demo");
     page.take("cargo build --bins");
@@ -192,12 +194,14 @@ fn getting_started_with_dev() {
 
 #[test]
 fn getting_started_one_agent_at_a_time() {
-    let (home, mut page) = (home(), Page::open("docs/getting-started.md"));
+    let home = home();
+    let mut page = Page::open("docs/getting-started.md");
     (0..8).for_each(|_| drop(page.take("")));
     let mut machine = Machine::new("127.0.9.1", home.path());
     machine.spelling[0].0 = "target/debug".to_owned();
     for host in 1..=3 {
-        let (ip, book) = (format!("127.0.9.{host}"), format!("127.0.0.{host}"));
+        let ip = format!("127.0.9.{host}");
+        let book = format!("127.0.0.{host}");
         machine.spelling.push((format!("{book}:7400"), free_address(&ip)));
         machine.spelling.push((format!("{book}:7480"), free_address(&ip)));
         // Replace only these paths, because the sources may be under /tmp too.
@@ -251,7 +255,8 @@ fn two_machines(home: &Path, third_byte: u8, page: &mut Page) -> (Machine, Machi
 
 #[test]
 fn running_on_several_machines() {
-    let (home, mut page) = (home(), Page::open("docs/machines.md"));
+    let home = home();
+    let mut page = Page::open("docs/machines.md");
     let (first, second) = two_machines(home.path(), 8, &mut page);
     let hosts = first.types(&page.take("odeon hosts"));
     assert!(hosts.contains("one") && hosts.contains("two"), "{hosts}");
@@ -270,7 +275,8 @@ fn running_on_several_machines() {
 
 #[test]
 fn the_readme() {
-    let (home, mut page) = (home(), Page::open("README.md"));
+    let home = home();
+    let mut page = Page::open("README.md");
     // `tests/packages.sh` installs it and runs the demo.
     page.take("cargo install --locked --git ADDRESS odeon-cli");
     page.take("odeon demo");
@@ -284,7 +290,8 @@ fn the_readme() {
 
 #[test]
 fn disaster_recovery() {
-    let (home, mut page) = (home(), Page::open("docs/recovery.md"));
+    let home = home();
+    let mut page = Page::open("docs/recovery.md");
     let mut machine = Machine::on_its_own("127.0.5.1", home.path(), "h1");
     for (book, here) in [("/var/lib/odeon-new", "new"), ("/backup", "backup")] {
         machine.spelling.push((book.to_owned(), home.path().join(here).display().to_string()));
@@ -310,7 +317,8 @@ fn disaster_recovery() {
 
 #[test]
 fn capabilities() {
-    let (home, mut page) = (home(), Page::open("docs/placement.md"));
+    let home = home();
+    let mut page = Page::open("docs/placement.md");
     let mut machine = Machine::on_its_own("127.0.3.1", home.path(), "one");
     machine.runs_agent(&format!("odeon agent --bootstrap --worker {}", executable("probe").display()));
     machine.types(&page.take("odeon capability set gpu=2 zone=eu-1"));
@@ -325,7 +333,8 @@ fn capabilities() {
 
 #[test]
 fn http_api() {
-    let (http, mut page) = (free_address("127.0.6.1"), Page::open("docs/http.md"));
+    let http = free_address("127.0.6.1");
+    let mut page = Page::open("docs/http.md");
     let worker = executable("probe").display().to_string();
     let convention = Convention::one(&["--http", &http, "--worker", &worker]);
     let created = curl(&page.take("curl -X POST localhost:7480/v1/actors"), &http);
@@ -345,9 +354,11 @@ fn http_api() {
 
 #[test]
 fn operations() {
-    let (home, mut page) = (home(), Page::open("docs/operating.md"));
+    let home = home();
+    let mut page = Page::open("docs/operating.md");
     let convention = Convention::one(&[]);
-    let (token, file) = (home.path().join("token"), home.path().join("odeon.toml"));
+    let token = home.path().join("token");
+    let file = home.path().join("odeon.toml");
     // The same contents as after `odeon token create > FILE`.
     std::fs::write(&token, convention.agents[0].odeon(&["token", "create"]).out).expect("it can be written");
     let mut settings = page.block("toml").to_owned();

@@ -67,7 +67,9 @@ fn blocks<'a>(text: &'a str, language: &'a str) -> impl Iterator<Item = &'a str>
 
 /// Splits a command line into words as a shell does, and drops a trailing comment.
 pub(super) fn words(line: &str) -> Vec<String> {
-    let (mut words, mut word, mut quote) = (Vec::new(), None::<String>, None);
+    let mut words = Vec::new();
+    let mut word = None::<String>;
+    let mut quote = None;
     for letter in line.chars() {
         match (quote, letter) {
             (Some(open), _) if open == letter => quote = None,
@@ -93,7 +95,10 @@ pub(super) struct Answer {
 
 /// Sends the request of a `curl` command line to `address` instead of the host in its URL.
 pub(super) fn curl(line: &str, address: &str) -> Answer {
-    let (mut method, mut headers, mut body, mut path) = ("GET".to_owned(), String::new(), String::new(), None);
+    let mut method = "GET".to_owned();
+    let mut headers = String::new();
+    let mut body = String::new();
+    let mut path = None;
     let mut words = words(line).into_iter().skip(1);
     while let Some(word) = words.next() {
         match word.as_str() {
@@ -104,7 +109,8 @@ pub(super) fn curl(line: &str, address: &str) -> Answer {
         }
     }
     let path = path.expect("a URL with a path");
-    let (line, headers) = (format!("{method} /{path} HTTP/1.1"), format!("connection: close\r\n{headers}"));
+    let line = format!("{method} /{path} HTTP/1.1");
+    let headers = format!("connection: close\r\n{headers}");
     let request = Request { line: &line, headers: &headers, body: &body, timeout: Some(Duration::from_secs(30)) };
     let response = request.send(address).expect("the agent serves HTTP");
     Answer { status: response.status, body: serde_json::from_str(&response.body).unwrap_or_default() }

@@ -15,7 +15,8 @@ use std::{
 pub(super) fn counter() -> &'static Path {
     static BUILT: OnceLock<PathBuf> = OnceLock::new();
     BUILT.get_or_init(|| {
-        let (home, built) = (home(), Path::new(env!("CARGO_TARGET_TMPDIR")).join("book"));
+        let home = home();
+        let built = Path::new(env!("CARGO_TARGET_TMPDIR")).join("book");
         let mut machine = Machine::new("127.0.0.1", home.path());
         machine.types("odeon new counter");
         machine.directory.push("counter");
@@ -68,12 +69,14 @@ fn check(machine: &Machine, line: &str) {
 
 #[test]
 fn a_durable_actor_survives_a_killed_host_and_a_second_version() {
-    let (home, mut page) = (home(), Page::open("docs/tutorial.md"));
+    let home = home();
+    let mut page = Page::open("docs/tutorial.md");
     let [first, second] = &page.blocks("rust")[..] else { panic!("the page has two versions") };
     let mut machine = Machine::new("127.0.0.1", home.path());
     machine.types(&page.take("odeon new counter"));
     machine.directory.push(page.take("cd counter").trim_start_matches("cd "));
-    let (source, target) = (machine.directory.join("src/main.rs"), machine.directory.join("target/debug"));
+    let source = machine.directory.join("src/main.rs");
+    let target = machine.directory.join("target/debug");
     let created = fs::read_to_string(&source).expect("the source");
     let test = created.strip_prefix(first).expect("the page shows what `odeon new` creates");
     page.take("cargo test");

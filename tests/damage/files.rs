@@ -102,7 +102,8 @@ fn one_of_three_hosts_is_repaired_or_joins_again() {
         let mut convention = Convention::start(3, &worker());
         raise_all(&convention.agents[0]);
         until_replicated(&convention.agents[0], 3);
-        let (token, peer) = (convention.token("voter"), convention.agents[0].quic.clone());
+        let token = convention.token("voter");
+        let peer = convention.agents[0].quic.clone();
         let [first, _, damaged] = &mut convention.agents[..] else { unreachable!() };
         let (file, case) = damage_and_end(seed, damaged);
         damaged.again(&worker());

@@ -49,7 +49,8 @@ fn a_frozen_agent_reports_no_loss_of_changes_that_were_never_acknowledged() {
 #[test]
 fn a_host_without_a_quorum_is_unready_for_the_probe_that_asks_for_one() {
     let mut convention = Convention::start(3, &[]);
-    let (token, address) = (convention.token("member"), free_address("127.0.0.1"));
+    let token = convention.token("member");
+    let address = free_address("127.0.0.1");
     convention.spawn(&token, &["--http", &address]).ready();
     let status = |path: &str| http(&address, &format!("GET {path}"), "").0;
     wait_for("the lease", || (status("/readyz?quorum=true") == 200).then_some(()));

@@ -46,7 +46,8 @@ fn during_a_first_start() {
 fn during_a_join() {
     for_each_kill(|program| {
         let convention = Convention::one(&[]);
-        let (token, (name, _, data)) = (convention.token("voter"), convention.next_place());
+        let token = convention.token("voter");
+        let (name, _, data) = convention.next_place();
         start_twice(program, &name, &data, &["--join", &convention.agents[0].quic, "--token", &token])
     });
 }

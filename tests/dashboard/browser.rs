@@ -28,7 +28,8 @@ pub(super) struct Browser {
 impl Browser {
     /// Starts the driver and the browser.
     pub(super) fn start() -> Self {
-        let (address, folder) = (free_address("127.0.0.1"), tempfile::tempdir().expect("a temporary directory"));
+        let address = free_address("127.0.0.1");
+        let folder = tempfile::tempdir().expect("a temporary directory");
         let (_, port) = address.rsplit_once(':').expect("the address has a port");
         // The browser inherits the new process group, so one signal reaches both and no other process.
         let driver = Command::new("chromedriver")
@@ -63,7 +64,8 @@ impl Browser {
 
     /// Sends one request to the driver, and returns the `value` of its response.
     fn request(&self, method: &str, path: &str, body: &str) -> io::Result<Value> {
-        let (line, headers) = (format!("{method} {path} HTTP/1.1"), "content-type: application/json\r\n");
+        let line = format!("{method} {path} HTTP/1.1");
+        let headers = "content-type: application/json\r\n";
         let response = Request { line: &line, headers, body, timeout: Some(PATIENCE * 2) }.send(&self.address)?;
         let mut response: Value = serde_json::from_str(&response.body)?;
         let value = response["value"].take();
@@ -192,7 +194,9 @@ impl Drop for Browser {
 
 fn decode_base64(text: &str) -> Vec<u8> {
     const ALPHABET: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789+/";
-    let (mut bytes, mut buffer, mut bits) = (Vec::new(), 0_usize, 0_u32);
+    let mut bytes = Vec::new();
+    let mut buffer = 0_usize;
+    let mut bits = 0_u32;
     for digit in text.bytes().filter_map(|letter| ALPHABET.iter().position(|known| *known == letter)) {
         buffer = (buffer << 6) | digit;
         bits += 6;

@@ -156,7 +156,8 @@ fn an_operator_pages_through_the_rows_of_a_table() {
 #[ignore = "needs chromium and chromium-driver"]
 fn an_operator_finds_a_failing_task_in_the_overview_and_gives_it_up() {
     use crate::workflows::tasks::{Payments, start_orders};
-    let (address, payments) = (free_address("127.0.0.1"), Payments::start(0, 100));
+    let address = free_address("127.0.0.1");
+    let payments = Payments::start(0, 100);
     let convention = start_orders(1, &payments, &["--http", &address]);
     let h1 = &convention.agents[0];
     h1.ask("probe.order/<b>", "Pay", "{}");
@@ -254,7 +255,8 @@ fn visit_every_page(dashboard: &Dashboard) {
 #[test]
 #[ignore = "needs chromium and chromium-driver"]
 fn an_agent_with_a_token_asks_for_a_login() {
-    let (address, folder) = (free_address("127.0.0.1"), tempfile::tempdir().expect("a temporary directory"));
+    let address = free_address("127.0.0.1");
+    let folder = tempfile::tempdir().expect("a temporary directory");
     let file = folder.path().join("token").display().to_string();
     let _convention = Convention::one(&["--http", &address, "--http-token-file", &file]);
     let token = fs::read_to_string(&file).expect("the agent has created the token");

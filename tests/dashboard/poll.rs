@@ -15,7 +15,8 @@ fn a_vote_on_one_host_changes_the_chart_in_a_page_of_another() {
     let url = format!("http://{}", hosts[0]);
     let replayed = Command::new(executable("poll")).args(["replay", survey, "--polls", "6", "--url", &url]).output();
     assert!(replayed.as_ref().is_ok_and(|output| output.status.success()), "{replayed:?}");
-    let (voter, viewer) = (Browser::start(), Browser::start());
+    let voter = Browser::start();
+    let viewer = Browser::start();
     for (browser, host) in [(&voter, &hosts[1]), (&viewer, &hosts[2])] {
         browser.open(&format!("http://{host}/"));
         browser.wait_for_text("#overall", "393");

@@ -53,7 +53,8 @@ fn print_load_times(dashboard: &Dashboard, when: &str) {
 #[test]
 #[ignore = "a measurement"]
 fn pages_with_many_actors() {
-    let (address, args) = (free_address("127.0.0.1"), ["--worker", &worker(1)]);
+    let address = free_address("127.0.0.1");
+    let args = ["--worker", &worker(1)];
     let mut convention = boards::start(&args);
     convention.agents[0].stop();
     convention.restart(0, &[&args[..], &["--http", &address]].concat());

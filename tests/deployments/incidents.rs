@@ -14,7 +14,8 @@ use std::{
 #[test]
 fn a_canary_with_wrong_answers_is_aborted_under_load() {
     let convention = deployed();
-    let (h1, game) = (&convention.agents[0], Game::begin(&convention, "probe.board", 30, 500));
+    let h1 = &convention.agents[0];
+    let game = Game::begin(&convention, "probe.board", 30, 500);
     score(h1, "probe.board/watched", 0);
     h1.json(&["move", "probe.board/watched", "h2"]);
     let (_command, lines) =
@@ -31,7 +32,8 @@ fn a_canary_with_wrong_answers_is_aborted_under_load() {
 
 fn is_rolled_back_under_load(flaw: &str) {
     let convention = deployed();
-    let (h1, game) = (&convention.agents[0], Game::begin(&convention, "probe.board", 30, 500));
+    let h1 = &convention.agents[0];
+    let game = Game::begin(&convention, "probe.board", 30, 500);
     h1.json(&["move", "probe.board/0", "h1"]);
     let began = Instant::now();
     says(&deploy(h1, &format!("--canary h1 --trial 2s -- board-flawed {flaw}")), false, "version 1 is running");
@@ -56,7 +58,8 @@ fn a_version_that_blocks_its_thread_in_started_is_rolled_back_under_load() {
 fn a_poisoned_actor_and_rejected_keys_block_neither_a_deploy_nor_a_rollback() {
     let address = free_address("127.0.0.1");
     let convention = bank("first", &["--http", &address]);
-    let (h1, is_done) = (&convention.agents[0], AtomicBool::new(false));
+    let h1 = &convention.agents[0];
+    let is_done = AtomicBool::new(false);
     let status =
         |owner: &str| http(&address, &format!("POST /v1/ask/probe.account%2F{owner}/Pay"), r#"{"cents": 1}"#).0;
     assert_eq!([status("bad"), status("poison")], [422, 500]);
@@ -99,7 +102,8 @@ fn a_second_rollback_does_not_return_to_the_bad_version() {
 #[test]
 fn a_host_is_not_ready_while_its_worker_keeps_crashing() {
     let convention = bank("first", &[]);
-    let (h1, mut killed) = (&convention.agents[0], 0);
+    let h1 = &convention.agents[0];
+    let mut killed = 0;
     for _ in 0..3 {
         killed =
             wait_for("the worker to run", || h1.json(&["workers"])[0]["pid"].as_u64().filter(|pid| *pid != killed));
@@ -114,7 +118,8 @@ fn a_host_is_not_ready_while_its_worker_keeps_crashing() {
 #[ignore = "it runs four hosts under load: .ci/long deployments"]
 fn a_deployment_takes_over_from_configured_workers_without_a_failed_request() {
     let convention = boards::start(&["--capability", "boards=true", "--worker", &boards::worker(1)]);
-    let (h1, game) = (&convention.agents[0], Game::begin(&convention, "probe.board", 30, 200));
+    let h1 = &convention.agents[0];
+    let game = Game::begin(&convention, "probe.board", 30, 200);
     says(&deploy(h1, "--requires boards -- board-flawed crashes"), false, "Deploy a build with all of them");
     says(&deploy(h1, "--requires boards -- board-v2"), true, "Remove that setting afterwards");
     settled(&convention);

@@ -84,10 +84,8 @@ fn settled(convention: &Convention) -> Value {
 #[test]
 fn a_new_version_and_a_rollback_fail_no_request_and_reach_hosts_that_come_later() {
     let mut convention = deployed();
-    let (h1, games) = (
-        &convention.agents[0],
-        ["probe.board", "probe.board.lazy"].map(|kind| Game::begin(&convention, kind, 100, 500)),
-    );
+    let h1 = &convention.agents[0];
+    let games = ["probe.board", "probe.board.lazy"].map(|kind| Game::begin(&convention, kind, 100, 500));
     score(h1, "probe.board.plain/a", 0);
     says(
         &deploy(h1, "--dry-run -- board-v2"),
@@ -125,7 +123,8 @@ fn a_new_version_and_a_rollback_fail_no_request_and_reach_hosts_that_come_later(
 #[test]
 fn a_flawed_version_is_refused_or_reverted() {
     let convention = deployed();
-    let (h1, game) = (&convention.agents[0], Game::begin(&convention, "probe.board", 30, 200));
+    let h1 = &convention.agents[0];
+    let game = Game::begin(&convention, "probe.board", 30, 200);
     for (flaw, text) in [
         ("panics", "this version does not start"),
         ("unfit", "field `scores`"),
@@ -136,8 +135,8 @@ fn a_flawed_version_is_refused_or_reverted() {
     says(&deploy(h1, "--memory 64KiB"), false, "version 1 is running");
     game.finish_without_loss(&convention, "refused");
     h1.json(&["move", "probe.board/0", "h2"]);
-    let (game, untouched) =
-        (Game::begin(&convention, "probe.board", 30, 200), h1.json(&["workers"])[0]["pid"].as_u64().unwrap());
+    let game = Game::begin(&convention, "probe.board", 30, 200);
+    let untouched = h1.json(&["workers"])[0]["pid"].as_u64().unwrap();
     says(&deploy(h1, "--canary h2 -- board-flawed crashes"), false, "no points were expected");
     assert!(settled(&convention)["version"] == 1 && alive(untouched));
     assert_eq!(game.finish(&convention, "taken back")["lost"], 0);
@@ -146,7 +145,8 @@ fn a_flawed_version_is_refused_or_reverted() {
 #[test]
 fn a_refused_deployment_changes_nothing() {
     let convention = Convention::one(&["--worker", &format!("{} updater", probe())]);
-    let (h1, whole) = (&convention.agents[0], fs::read("/bin/sh").unwrap());
+    let h1 = &convention.agents[0];
+    let whole = fs::read("/bin/sh").unwrap();
     let code = json!({ "name": "boards", "path": probe(), "args": ["board-v1"] }).to_string();
     assert_eq!(h1.odeon(&["ask", "probe.updater/a", "NewCode", &code, "--timeout", "2m"]).json(), 1);
     score(h1, "probe.board/a", 0);
@@ -188,15 +188,15 @@ fn any_process_can_be_killed_in_a_rollout_without_data_loss_or_mixed_versions() 
     const PHASES: [&str; 5] = ["starting", "checked", "moving", "trial", "running"];
     let mut convention = deployed();
     for cell in 0..4 * boards::runs(1).min(4) {
-        let (victim, phase) = (["old worker", "new worker", "agent", "leader"][cell % 4], (cell + cell / 4) % 4);
+        let victim = ["old worker", "new worker", "agent", "leader"][cell % 4];
+        let phase = (cell + cell / 4) % 4;
         // The load gives the host names to move.
         let game = Game::begin(&convention, "probe.board", 30, 200);
         (0..5).for_each(|key| drop(convention.agents[0].odeon(&["move", &format!("probe.board/{key}"), "h2"])));
-        let (old, leader) = (
-            [1, 2].map(|at| convention.agents[at].children()[0]),
-            convention.agents[0].json(&["status"])["leader"].take(),
-        );
-        let (slow, version) = (format!("PROBE_START_MS={}", 600 + cell), format!("board-v{}", 2 - cell % 2));
+        let old = [1, 2].map(|at| convention.agents[at].children()[0]);
+        let leader = convention.agents[0].json(&["status"])["leader"].take();
+        let slow = format!("PROBE_START_MS={}", 600 + cell);
+        let version = format!("board-v{}", 2 - cell % 2);
         let (_command, lines) =
             convention.agents[2].follow(&["deploy", "boards", &probe(), "--env", &slow, "--", &version]);
         lines.recv().expect("the rollout begins");

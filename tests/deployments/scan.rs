@@ -15,7 +15,8 @@ const MISFIT: usize = 73_219;
 #[ignore = "it imports 100,000 states"]
 fn a_dry_run_finds_the_one_stored_value_that_does_not_fit() {
     let convention = bank("wide", &[]);
-    let (h1, file) = (&convention.agents[0], convention.agents[0].data.join("states.jsonl"));
+    let h1 = &convention.agents[0];
+    let file = convention.agents[0].data.join("states.jsonl");
     h1.json(&["state", "export", text(&file)]);
     let exported = fs::read_to_string(&file).unwrap();
     let line = exported.lines().find(|line| line.contains("probe.account/ann")).unwrap();
@@ -31,7 +32,8 @@ fn a_dry_run_finds_the_one_stored_value_that_does_not_fit() {
     // This resets the peak, so that the import does not count.
     fs::write(format!("/proc/{}/clear_refs", h1.pid()), "5").unwrap();
     let megabytes = |field| status_of(h1.pid(), field).unwrap() / 1024;
-    let (before, began) = (megabytes("VmRSS:"), Instant::now());
+    let before = megabytes("VmRSS:");
+    let began = Instant::now();
     let ran = deploy_account(h1, "--dry-run first");
     println!(
         "the dry run took {:?}. The agent had {before} MiB before, and {} MiB at most",

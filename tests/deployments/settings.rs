@@ -18,7 +18,8 @@ fn a_variable_stays_until_it_is_removed_by_name_and_a_mistyped_deployment_is_not
 #[test]
 fn a_file_is_checked_completely_before_its_first_table_is_deployed() {
     let convention = bank("first", &[]);
-    let (h1, file) = (&convention.agents[0], convention.agents[0].data.join("workers.toml"));
+    let h1 = &convention.agents[0];
+    let file = convention.agents[0].data.join("workers.toml");
     for (rest, why) in [
         ("env = { V = 1.10 }".to_owned(), "Put it in quotes"),
         (format!("[second]\npath = {:?}\nargs = ['board-flawed', 'panics']", probe()), "nothing was deployed"),
@@ -32,7 +33,8 @@ fn a_file_is_checked_completely_before_its_first_table_is_deployed() {
 #[test]
 fn an_import_with_the_wrong_type_for_a_name_imports_nothing() {
     let convention = bank("first", &[]);
-    let (h1, file) = (&convention.agents[0], convention.agents[0].data.join("states.jsonl"));
+    let h1 = &convention.agents[0];
+    let file = convention.agents[0].data.join("states.jsonl");
     h1.json(&["state", "export", text(&file)]);
     let exported = fs::read_to_string(&file).unwrap();
     let line = exported.lines().find(|line| line.contains("probe.account/ann")).unwrap();

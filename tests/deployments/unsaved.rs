@@ -8,7 +8,8 @@ const ACTOR: &str = "probe.saved/large";
 
 /// Runs a command. `deploy` stands for deploying the probe as `app`.
 fn run(agent: &Agent, command: &str) -> Ran {
-    let (probe, mut words) = (probe(), command.split(' ').collect::<Vec<_>>());
+    let probe = probe();
+    let mut words = command.split(' ').collect::<Vec<_>>();
     if words[0] == "deploy" {
         words.splice(1..1, ["app", &probe]);
     }
@@ -54,7 +55,8 @@ fn every_planned_stop_refuses_and_names_the_actor_until_it_can_be_saved() {
     for command in [&*restart_command(h2), "leave"] {
         assert_refused(&run(h2, command));
     }
-    let (moves, stops) = (format!("move {ACTOR} h1"), format!("stop {ACTOR}"));
+    let moves = format!("move {ACTOR} h1");
+    let stops = format!("stop {ACTOR}");
     for command in
         ["deploy --env V=3 --allow-data-loss", "rollback app", "undeploy app", "drain h2", "evict h2", &moves, &stops]
     {
@@ -82,7 +84,9 @@ fn every_planned_stop_refuses_and_names_the_actor_until_it_can_be_saved() {
 fn a_stop_that_discards_changes_finishes_and_reports_the_loss() {
     let convention = deployed(2);
     let h2 = &convention.agents[1];
-    let (restarts, moves, stops) = (restart_command(h2), format!("move {ACTOR} h1"), format!("stop {ACTOR}"));
+    let restarts = restart_command(h2);
+    let moves = format!("move {ACTOR} h1");
+    let stops = format!("stop {ACTOR}");
     let commands = [&restarts, &moves, &stops, "deploy --env V=2", "rollback app", "drain h2", "undeploy app"];
     for (earlier, command) in commands.into_iter().enumerate() {
         h2.json(&["undrain", "h2"]);
@@ -177,7 +181,8 @@ fn the_loss_of_an_eviction_is_recorded_on_a_host_that_remains() {
 #[test]
 fn a_slow_handler_does_not_hide_earlier_changes_from_the_check() {
     let convention = Convention::one(&["--worker", &probe()]);
-    let (h1, restart) = (&convention.agents[0], restart_command(&convention.agents[0]));
+    let h1 = &convention.agents[0];
+    let restart = restart_command(&convention.agents[0]);
     for message in ["Overfill", "Stall"] {
         let before = h1.ask(ACTOR, "Raise", r#"{"by": 1}"#);
         wait_for("the save", || {

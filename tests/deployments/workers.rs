@@ -77,7 +77,8 @@ fn a_first_deploy_onto_stored_states_lists_a_field_that_was_replaced_by_another_
 #[test]
 fn an_import_is_refused_if_the_current_build_would_reset_a_field() {
     let [from, to] = ["first", "renamed"].map(|version| Convention::one(&["--worker", &worker(version)]));
-    let (from, to) = (&from.agents[0], &to.agents[0]);
+    let from = &from.agents[0];
+    let to = &to.agents[0];
     pay(from, "ann", 500);
     let file = from.data.join("export").display().to_string();
     from.json(&["state", "export", &file]);

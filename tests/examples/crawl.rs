@@ -24,8 +24,10 @@ fn start_crawl(site: &TestSite, out: &Path, flags: &str) -> Convention {
 /// Crawls a site on three hosts. With `kills`, the host of the site's actor is killed halfway and stays dead.
 fn crawl(pages: usize, slow: Duration, kills: bool) {
     // The second half of the pages waits for the kill, so that the crawl cannot end before it.
-    let (served, gate) = (Arc::new(AtomicUsize::new(0)), Arc::new(RwLock::new(())));
-    let (waits, closed) = (gate.clone(), kills.then(|| gate.write()));
+    let served = Arc::new(AtomicUsize::new(0));
+    let gate = Arc::new(RwLock::new(()));
+    let waits = gate.clone();
+    let closed = kills.then(|| gate.write());
     let site = TestSite::new(move |path, _| {
         if served.fetch_add(1, Ordering::SeqCst) > pages / 2 {
             drop(waits.read());
@@ -33,7 +35,8 @@ fn crawl(pages: usize, slow: Duration, kills: bool) {
         tree_page(path, pages, slow)
     });
     let out = tempfile::tempdir().expect("a folder");
-    let (began, mut convention) = (Instant::now(), start_crawl(&site, out.path(), ""));
+    let began = Instant::now();
+    let mut convention = start_crawl(&site, out.path(), "");
     if kills {
         wait_for("three voters", || (convention.agents[0].json(&["status"])["failover"] == true).then_some(()));
         wait_for("half of the pages", || (site.requests().len() > pages / 2).then_some(()));
@@ -55,7 +58,8 @@ fn crawl(pages: usize, slow: Duration, kills: bool) {
 
 #[test]
 fn a_crawl_that_fails_under_an_agent_is_not_restarted() {
-    let (site, out) = (TestSite::new(|_, _| "503 Away\r\n\r\n".to_owned()), tempfile::tempdir().unwrap());
+    let site = TestSite::new(|_, _| "503 Away\r\n\r\n".to_owned());
+    let out = tempfile::tempdir().unwrap();
     for agent in &start_crawl(&site, out.path(), " --patience 0").agents {
         wait_for("the summary", || agent.log().contains("the job has failed").then_some(()));
         assert_eq!(agent.json(&["workers"])[0]["restarts"], 0, "{}", agent.log());
@@ -77,12 +81,13 @@ fn half_an_hour_of_pages() {
 #[test]
 #[ignore = "long: .ci/long examples"]
 fn fifty_thousand_pages_write_less_than_300_mb() {
-    let (site, out) =
-        (TestSite::tree(50_000, Duration::ZERO), tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap());
+    let site = TestSite::tree(50_000, Duration::ZERO);
+    let out = tempfile::tempdir_in(env!("CARGO_TARGET_TMPDIR")).unwrap();
     // The kernel adds the bytes that a child has written to those of the shell that has waited for it.
     let mut shell = Command::new("sh");
     shell.args(["-c", r#""$0" "$1/0" --out "$2" && cat /proc/$$/io"#]).arg(executable("crawl")).arg(&site.url);
-    let (began, report) = (Instant::now(), String::from_utf8(shell.arg(out.path()).output().unwrap().stdout).unwrap());
+    let began = Instant::now();
+    let report = String::from_utf8(shell.arg(out.path()).output().unwrap().stdout).unwrap();
     println!("after {:.1?}: {report}", began.elapsed());
     assert!(report.contains("pages: 50000,"));
     let written: u64 = report.lines().find_map(|line| line.strip_prefix("write_bytes: ")?.parse().ok()).unwrap();

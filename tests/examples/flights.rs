@@ -40,7 +40,8 @@ pub(super) fn cut_off(agent: &Agent, meanwhile: impl FnOnce()) {
         "run this by .ci/long, which gives it a network namespace"
     );
     let nft = |commands: &str| assert!(Command::new("nft").arg(commands).status().expect("nft").success());
-    let (began, port) = (Instant::now(), agent.quic.rsplit(':').next().expect("a port"));
+    let began = Instant::now();
+    let port = agent.quic.rsplit(':').next().expect("a port");
     nft(&format!(
         "add table inet cut; add chain inet cut input {{ type filter hook input priority 0; }}; \
          add rule inet cut input udp dport {port} drop; add rule inet cut input udp sport {port} drop"
@@ -59,7 +60,8 @@ pub(super) fn collate(source: &str, kills: usize, has_partition: bool) {
     let expected = json!({ "flights": rows.len(), "aircraft": tails.len(), "delayed": delayed });
 
     let (mut convention, args) = start(source);
-    let (agents, args) = (&mut convention.agents, args.each_ref().map(String::as_str));
+    let agents = &mut convention.agents;
+    let args = args.each_ref().map(String::as_str);
     let began = Instant::now();
     for round in 0..kills + usize::from(has_partition) {
         let counted = || {

@@ -100,7 +100,8 @@ fn a_host_that_is_cut_off_loses_its_partitions_and_undoes_no_correction() {
 #[test]
 #[ignore = "needs Kafka support: .ci/long kafka"]
 fn every_copy_reads_the_whole_topic_and_offsets_stay_with_their_states() {
-    let (broker, folders) = (Flights::broker(), [(); 2].map(|()| tempfile::tempdir().unwrap()));
+    let broker = Flights::broker();
+    let folders = [(); 2].map(|()| tempfile::tempdir().unwrap());
     broker.publish(0..600, fifty_aircraft, 0, &["-X", "compression.codec=zstd"]);
     let first = Flights::consumer(&broker.1, folders[0].path(), &[]);
     first.wait_for_totals(|totals| totals["flights"] == 600);
@@ -153,7 +154,8 @@ fn client_settings_apply_and_a_silent_broker_causes_a_warning() {
     let args = settings.map(|setting| ["-X", setting]).concat();
     let data = tempfile::tempdir().unwrap();
     let consumer = Flights::consumer(&silent.local_addr().unwrap().to_string(), data.path(), &args);
-    let (mut stream, mut first) = (wait_for("a connection", || silent.accept().ok()).0, [0]);
+    let mut stream = wait_for("a connection", || silent.accept().ok()).0;
+    let mut first = [0];
     stream.set_read_timeout(Some(PATIENCE)).and_then(|()| stream.read_exact(&mut first)).unwrap();
     assert_eq!(first, [0x16], "a TLS handshake");
     consumer.wait_for_totals(|totals| warns(totals, "cannot read the topic"));

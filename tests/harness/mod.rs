@@ -43,8 +43,8 @@ pub(crate) fn executable(name: &str) -> PathBuf {
 
 /// Copies a folder of `tests/data` to a temporary one.
 pub(crate) fn copy_of_data(version: &str) -> TempDir {
-    let (from, to) =
-        (format!("{}/data/{version}/.", env!("CARGO_MANIFEST_DIR")), tempfile::tempdir().expect("a folder"));
+    let from = format!("{}/data/{version}/.", env!("CARGO_MANIFEST_DIR"));
+    let to = tempfile::tempdir().expect("a folder");
     assert!(Command::new("cp").args(["-R", &from]).arg(to.path()).status().expect("cp runs").success());
     to
 }
@@ -181,7 +181,9 @@ impl Agent {
 
     /// Does the same as [`Self::again`] with another build.
     pub(crate) fn again_as(&mut self, program: &Path, args: &[&str]) {
-        let (name, quic, data) = (self.name.clone(), self.quic.clone(), self.data.clone());
+        let name = self.name.clone();
+        let quic = self.quic.clone();
+        let data = self.data.clone();
         *self = Self::spawn_of(program, &name, &quic, &data, args);
     }
 
@@ -446,7 +448,8 @@ impl Convention {
 /// Compiles a C file of this crate, and returns a script in `folder` that runs `odeon` with it preloaded and with a variable set.
 pub(crate) fn odeon_with_library(source: &str, variable: &str, folder: &Path) -> PathBuf {
     let source = Path::new(env!("CARGO_MANIFEST_DIR")).join(source);
-    let (library, odeon) = (folder.join("library.so"), executable("odeon"));
+    let library = folder.join("library.so");
+    let odeon = executable("odeon");
     let script = format!("#!/bin/sh\n{variable} LD_PRELOAD={} exec {} \"$@\"\n", library.display(), odeon.display());
     let build = r#"cc -shared -fPIC -o library.so "$1" && printf %s "$2" >odeon && chmod 755 odeon"#;
     let built = Command::new("sh").args(["-c", build, "sh"]).arg(source).arg(script).current_dir(folder).status();

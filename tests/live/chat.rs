@@ -67,7 +67,8 @@ fn browse(mut socket: WebSocket<TcpStream>, page: &Mutex<Page>, is_over: &Atomic
             Ok(_) => continue,
             Err(_) => return page.lock().unwrap().present.clear(),
         };
-        let (mut page, text) = (page.lock().unwrap(), |line: &Value| line["text"].as_str().unwrap().to_owned());
+        let mut page = page.lock().unwrap();
+        let text = |line: &Value| line["text"].as_str().unwrap().to_owned();
         match event.as_object().unwrap().iter().next().map(|(kind, content)| (&**kind, content)).unwrap() {
             ("Present", names) => page.present = serde_json::from_value(names.clone()).unwrap(),
             ("History", lines) => page.lines = lines.as_array().unwrap().iter().map(text).collect(),
@@ -99,8 +100,13 @@ impl Chat {
 
     #[expect(clippy::disallowed_methods, reason = "a browser pauses before it reconnects")]
     fn visit(&mut self, visitor: Visitor) {
-        let (addresses, page, is_over) = (self.addresses.clone(), visitor.page.clone(), self.is_over.clone());
-        let (name, room, mut host, roams) = (visitor.name.clone(), visitor.room, visitor.host, visitor.roams);
+        let addresses = self.addresses.clone();
+        let page = visitor.page.clone();
+        let is_over = self.is_over.clone();
+        let name = visitor.name.clone();
+        let room = visitor.room;
+        let mut host = visitor.host;
+        let roams = visitor.roams;
         self.threads.push(thread::spawn(move || {
             while !is_over.load(Ordering::Relaxed) {
                 match connect(&addresses[host], room, &name) {
@@ -116,8 +122,10 @@ impl Chat {
     /// Guests join and then drop their connections without a word.
     #[expect(clippy::disallowed_methods, reason = "a guest stays for a while")]
     fn churn(&mut self, host: usize) {
-        let (address, is_over) = (self.addresses[host].clone(), self.is_over.clone());
-        let (is_churning, guests) = (self.is_churning.clone(), self.guests.clone());
+        let address = self.addresses[host].clone();
+        let is_over = self.is_over.clone();
+        let is_churning = self.is_churning.clone();
+        let guests = self.guests.clone();
         self.threads.push(thread::spawn(move || {
             while !is_over.load(Ordering::Relaxed) {
                 let number = guests.load(Ordering::Relaxed);
@@ -130,7 +138,8 @@ impl Chat {
     }
 
     fn deploy(&self, version: u32) {
-        let (program, setting) = (executable("chat"), format!("CHAT_VERSION={version}"));
+        let program = executable("chat");
+        let setting = format!("CHAT_VERSION={version}");
         let deployed =
             self.convention.agents[0].odeon(&["deploy", "chat", program.to_str().unwrap(), "--env", &setting]);
         says(&deployed, true, &format!("version {version} is running"));

@@ -55,7 +55,8 @@ fn two_thousand_subscribers_get_a_hundred_messages_a_second() {
 fn stuck_subscribers_use_bounded_memory_and_do_not_slow_others() {
     const WORDS: u64 = 20_000;
     let cluster = Cluster::start(3);
-    let (system, agent) = (cluster.client(0), &cluster.convention.agents[0]);
+    let system = cluster.client(0);
+    let agent = &cluster.convention.agents[0];
     let audiences = gather(&cluster, &system, [1, 1, 1]);
     // An actor, a subscription, an HTTP client and a whole process stop reading.
     cluster.run(audiences[0].ask(Gather { listeners: 1, are_stuck: true })).unwrap();
@@ -78,7 +79,8 @@ fn stuck_subscribers_use_bounded_memory_and_do_not_slow_others() {
     };
     let before = megabytes();
     speak(WORDS);
-    let (grown, delays) = (megabytes().saturating_sub(before), check(&cluster, &audiences, 3 * (spoken + WORDS)));
+    let grown = megabytes().saturating_sub(before);
+    let delays = check(&cluster, &audiences, 3 * (spoken + WORDS));
     println!("200 MB published; the agent and its worker grew by {grown} MiB; {delays}");
     assert!(grown < 100, "{grown} MiB");
     let mut accounted = 0;

@@ -30,7 +30,8 @@ struct Cluster {
 
 impl Cluster {
     fn start(hosts: u8) -> Self {
-        let (worker, http) = (format!("{} live", executable("probe").display()), free_address("127.0.0.1"));
+        let worker = format!("{} live", executable("probe").display());
+        let http = free_address("127.0.0.1");
         let mut convention = Convention::one(&["--worker", &worker, "--http", &http]);
         let token = convention.token("voter");
         (1..hosts).for_each(|_| _ = convention.spawn(&token, &["--worker", &worker]));
@@ -55,7 +56,8 @@ impl Cluster {
 #[test]
 fn a_watch_reports_what_happened_on_another_host() {
     let mut cluster = Cluster::start(3);
-    let (system, other) = (cluster.client(0), cluster.client(2));
+    let system = cluster.client(0);
+    let other = cluster.client(2);
     let stopped = cluster.create::<Counter>(&system, "h2");
     let watch = system.watch(&stopped);
     stopped.stop();
@@ -97,7 +99,8 @@ fn an_inbox_that_is_created_without_an_agent_ends_at_the_reconnection() {
     assert!(cluster.run(during.next()).is_none());
 
     let (recipient, mut after) = system.inbox::<Word>().unwrap();
-    let (other, word) = (cluster.client(0), Word { number: 7, micros: 0, text: String::new() });
+    let other = cluster.client(0);
+    let word = Word { number: 7, micros: 0, text: String::new() };
     cluster.run(other.recipient::<Word>(recipient.address()).ask(word)).unwrap();
     assert_eq!(cluster.run(after.next()).unwrap().number, 7);
 }
@@ -105,7 +108,8 @@ fn an_inbox_that_is_created_without_an_agent_ends_at_the_reconnection() {
 #[test]
 fn a_topic_reaches_programs_the_command_line_and_browsers_on_other_hosts() {
     let cluster = Cluster::start(2);
-    let (system, agents) = (cluster.client(0), &cluster.convention.agents);
+    let system = cluster.client(0);
+    let agents = &cluster.convention.agents;
     let mut words = cluster.run(system.topic::<Word>(TOPIC).subscribe()).unwrap();
     let line = format!("GET /v1/topics/{TOPIC} HTTP/1.0");
     let stream = Request { line: &line, timeout: Some(PATIENCE), ..Request::default() }.open(&cluster.http).unwrap();
@@ -131,7 +135,8 @@ fn a_topic_reaches_programs_the_command_line_and_browsers_on_other_hosts() {
 #[test]
 fn a_stream_crosses_hosts_and_is_cancelled_by_its_consumer() {
     let cluster = Cluster::start(2);
-    let (system, agent) = (cluster.client(0), &cluster.convention.agents[0]);
+    let system = cluster.client(0);
+    let agent = &cluster.convention.agents[0];
     let speaker = cluster.create::<Speaker>(&system, "h2");
     let open_streams = |count| {
         wait_for("the streams to end", || (cluster.run(speaker.ask(OpenStreams)).unwrap() == count).then_some(()))
@@ -144,7 +149,8 @@ fn a_stream_crosses_hosts_and_is_cancelled_by_its_consumer() {
 
     let target = speaker.address().to_string();
     let asked = |fields| agent.odeon(&["ask", &target, "Numbers", fields]);
-    let (complete, failed) = (asked("[3, false]"), asked("[2, true]"));
+    let complete = asked("[3, false]");
+    let failed = asked("[2, true]");
     assert_eq!((complete.code, &*complete.out, failed.code, &*failed.out), (0, "0\n1\n2\n", 1, "0\n1\n"), "{failed:?}");
     assert!(failed.err.contains("failed on request"), "{failed:?}");
     for (fields, end) in [("[2, false]", "event: end\ndata: {}"), ("[2, true]", "event: error")] {
@@ -162,7 +168,8 @@ fn a_stream_crosses_hosts_and_is_cancelled_by_its_consumer() {
 #[test]
 fn an_actor_that_is_about_to_move_does_not_stall_for_new_streams() {
     let cluster = Cluster::start(2);
-    let (system, agent) = (cluster.client(0), &cluster.convention.agents[0]);
+    let system = cluster.client(0);
+    let agent = &cluster.convention.agents[0];
     let speaker = system.named::<Speaker>("moving");
     let mut streams = vec![cluster.run(speaker.ask(Numbers(u64::MAX, false))).unwrap()];
     let next = if agent.json(&["names"])[0]["host"] == "h1" { "h2" } else { "h1" };
@@ -196,7 +203,8 @@ fn all_hosts_route_a_key_to_the_same_member_also_after_a_host_has_failed() {
                 |key| cluster.run(async { members.by_key(key).await.map(|member| member.address().to_string()) }).ok();
             (0..100).map(route).collect::<Option<Vec<_>>>()
         };
-        let (one, other) = (of(&members[0])?, of(&members[1])?);
+        let one = of(&members[0])?;
+        let other = of(&members[1])?;
         let hosts = cluster.run(members[0].ask_all(WhichHost)).ok()?.into_iter().collect::<Result<Vec<_>, _>>().ok()?;
         (one == other && BTreeSet::from_iter(&one).len() == hosts.len()).then_some(hosts)
     };

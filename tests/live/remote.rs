@@ -110,8 +110,10 @@ fn each_role_has_exactly_its_documented_rights() {
         "the table has every command"
     );
 
-    let (cluster, folder) = (Cluster::start(1), tempfile::tempdir().unwrap());
-    let (address, folder) = (&cluster.convention.agents[0].quic, folder.path().to_str().unwrap());
+    let cluster = Cluster::start(1);
+    let folder = tempfile::tempdir().unwrap();
+    let address = &cluster.convention.agents[0].quic;
+    let folder = folder.path().to_str().unwrap();
     std::fs::write(format!("{folder}/apply.toml"), "[none]\npath = \"apply.toml\"").unwrap();
     for (role, may_run) in [
         ("voter", &[][..]),
@@ -146,7 +148,8 @@ fn each_role_has_exactly_its_documented_rights() {
 
 #[test]
 fn only_a_valid_token_of_this_cluster_connects_and_a_member_host_creates_no_admin() {
-    let (mut convention, other) = (Convention::one(&[]), Convention::one(&[]));
+    let mut convention = Convention::one(&[]);
+    let other = Convention::one(&[]);
     let member = convention.token("member");
     convention.spawn(&member, &[]).ready();
     let made = |args: &[&str]| {
@@ -156,7 +159,8 @@ fn only_a_valid_token_of_this_cluster_connects_and_a_member_host_creates_no_admi
             .to_owned()
     };
     let status = |token: &str| remotely(&convention.agents[1].quic, token, &["status"]);
-    let (revoked, expired) = (made(&[]), made(&["--ttl", "1s"]));
+    let revoked = made(&[]);
+    let expired = made(&["--ttl", "1s"]);
     assert_eq!(status(&revoked).code, 0, "a host without the secrets asks the leader");
     convention.agents[0].json(&["token", "revoke", revoked.split('-').nth(3).unwrap()]);
     let wait_for_refusal = |token: &str, text: &str| {
@@ -183,8 +187,10 @@ fn a_client_reconnects_to_another_host_until_its_token_is_revoked() {
     let mut cluster = Cluster::start(3);
     let token = cluster.convention.token("client");
     let system = cluster.run(System::connect_remote(&cluster.convention.agents[2].quic, &token)).unwrap();
-    let (counter, speaker) = (cluster.create::<Counter>(&system, "h1"), cluster.create::<Speaker>(&system, "h2"));
-    let (mut words, watch) = (cluster.run(system.topic::<Word>(TOPIC).subscribe()).unwrap(), system.watch(&speaker));
+    let counter = cluster.create::<Counter>(&system, "h1");
+    let speaker = cluster.create::<Speaker>(&system, "h2");
+    let mut words = cluster.run(system.topic::<Word>(TOPIC).subscribe()).unwrap();
+    let watch = system.watch(&speaker);
     cluster.run(counter.ask(Add { by: 5 })).unwrap();
     cluster.convention.agents[2].kill();
     assert_eq!(wait_for("the client to reconnect", || cluster.run(counter.ask(Get)).ok()).value, 5);
@@ -207,8 +213,10 @@ fn a_client_reconnects_to_another_host_until_its_token_is_revoked() {
 #[test]
 fn a_client_leaves_an_evicted_host_and_subscribers_learn_what_it_lost() {
     let cluster = Cluster::start(3);
-    let (agents, token) = (&cluster.convention.agents, cluster.convention.token("client"));
-    let (remote, local) = (cluster.run(System::connect_remote(&agents[2].quic, &token)).unwrap(), cluster.client(0));
+    let agents = &cluster.convention.agents;
+    let token = cluster.convention.token("client");
+    let remote = cluster.run(System::connect_remote(&agents[2].quic, &token)).unwrap();
+    let local = cluster.client(0);
     let mut words = cluster.run(local.topic::<Word>(TOPIC).subscribe()).unwrap();
     let publish = |number| remote.topic(TOPIC).publish(Word { number, micros: 0, text: String::new() });
     // An actor that never finishes its handler keeps the evicted agent running for several seconds.
@@ -218,7 +226,8 @@ fn a_client_leaves_an_evicted_host_and_subscribers_learn_what_it_lost() {
     agents[0].json(&["evict", "h3", "--force"]);
     wait_for("the evicted agent to stop its worker", || agents[2].log().contains("stopping 1 worker").then_some(()));
     assert_eq!(remotely(&format!("{},{}", agents[2].quic, agents[0].quic), &token, &["status"]).code, 0);
-    let (mut published, mut accounted) = (1, 1);
+    let mut published = 1;
+    let mut accounted = 1;
     wait_for("the client to use another host", || {
         published += u64::from(publish(published).is_ok());
         let reply = cluster.run(remote.named::<Counter>("any").ask(Get).timeout(PATIENCE / 20));

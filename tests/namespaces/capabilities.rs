@@ -31,7 +31,8 @@ fn a_capability_is_known_on_all_hosts_within_a_second() {
         took.push(began.elapsed());
     }
     took.sort_unstable();
-    let (half, worst) = (took[took.len() / 2], took[took.len() - 1]);
+    let half = took[took.len() / 2];
+    let worst = took[took.len() - 1];
     figures(&format!("{CHANGES} changes of capabilities: known everywhere after {half:.0?}, at worst {worst:.0?}"));
     assert!(worst <= KNOWN_WITHIN, "{took:?}");
 }

@@ -120,7 +120,8 @@ fn all_answer(world: &World, keys: &[String]) {
 /// Injects faults while all hosts ask all names.
 fn ask_through_trouble(world: &mut World, keys: &[String], seed: u64, lasts: Duration) -> Trouble {
     let claims = json!({ "keys": keys, "per_second": PER_SECOND, "seconds": TURN, "timeout_ms": PATIENCE_MS });
-    let (claims, over) = (&claims, &AtomicBool::new(false));
+    let claims = &claims;
+    let over = &AtomicBool::new(false);
     let hosts: Vec<(PathBuf, String)> =
         world.agents.iter().map(|agent| (agent.data.clone(), agent.name.clone())).collect();
     thread::scope(|scope| {

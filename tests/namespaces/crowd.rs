@@ -26,7 +26,8 @@ const PATIENCE: Duration = Duration::from_secs(120);
 fn a_thousand_senders_to_a_sleeper_do_not_slow_other_asks() {
     let (senders, asks) = if full() { (1000, 5_000) } else { (1000, 1_000) };
     let world = World::start();
-    let (sender, receiver) = (world.sender(), world.receiver());
+    let sender = world.sender();
+    let receiver = world.receiver();
     let crowd = world.create(sender, "probe.crowd", None);
     let sleeper = world.create(receiver, "probe.sequence", None);
     let quick = world.create(receiver, "probe.echo", None);
@@ -59,7 +60,8 @@ fn a_thousand_senders_to_a_sleeper_do_not_slow_other_asks() {
     assert!(sent <= senders * u64::from(FLOW_FIRST_WINDOW), "{sent}");
     let beside = timed();
     memory.take();
-    let (usually, now) = (number(&usual, "p99_us"), number(&beside, "p99_us"));
+    let usually = number(&usual, "p99_us");
+    let now = number(&beside, "p99_us");
     figures(&format!(
         "{senders} senders to a sleeper ({sent} messages sent): asks beside it p50 {:.0} → {:.0} µs, p99 {usually:.0} → {now:.0} µs, max {:.0} → {:.0} µs; {memory}",
         number(&usual, "p50_us"),

@@ -81,7 +81,9 @@ fn killed(name: Option<&'static str>) {
     let ledger = run(&Plan { rate: 50_000, seconds: if full() { 60 } else { 8 }, name, faults });
     assert_eq!(ledger.count("duplicates") + ledger.count("reordered"), 0, "{ledger}");
     // Messages that were handled before the kill are also unsettled if their report was lost with the worker.
-    let (handled, returned, unsettled) = (ledger.handled, ledger.count("returned"), ledger.count("unsettled"));
+    let handled = ledger.handled;
+    let returned = ledger.count("returned");
+    let unsettled = ledger.count("unsettled");
     let accepted = ledger.count("accepted");
     assert!(handled + returned <= accepted, "what came back as not handled was handled: {ledger}");
     assert!(accepted <= handled + returned + unsettled, "some messages are nowhere: {ledger}");
@@ -236,7 +238,9 @@ impl fmt::Display for Ledger {
             write!(f, "{what} {}, ", self.count(what))?;
         }
         let number = |what: &str| self.sent.first().and_then(|sent| sent[what].as_f64()).unwrap_or_default();
-        let (rate, behind, seconds) = (number("rate"), number("behind"), number("seconds"));
+        let rate = number("rate");
+        let behind = number("behind");
+        let seconds = number("seconds");
         write!(f, "{rate:.0}/s, at most {behind:.2} s behind, settled after {seconds:.2} s; ")?;
         write!(f, "dropped {:?}; flowing again after {:.2?}", self.dropped, self.outages)
     }

@@ -109,7 +109,8 @@ fn the_only_voter_keeps_committing_when_its_disk_is_full() {
     let world = world.start_first();
     let agent = &world.agents[0];
     let reserved = || Some(fs::metadata(agent.data.join("reserve-directory")).ok()?.len()).filter(|bytes| *bytes > 0);
-    let (before, mut names) = (wait_for("the reserve", reserved), 0);
+    let before = wait_for("the reserve", reserved);
+    let mut names = 0;
     wait_within(NOTICED, "the name directory to grow by 64 KiB", || {
         disk.fill();
         names += 1;

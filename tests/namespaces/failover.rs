@@ -77,7 +77,8 @@ fn a_lost_leader_delays_only_new_names() {
     let relay = world.create(world.sender(), "probe.relay", None);
     let told = world.create(world.receiver(), "probe.sequence", Some("probe.sequence/known"));
     let tell = json!({ "to": told, "count": 8000, "rate": 1000.0 });
-    let (leader, load) = (world.agents[2].pid(), Load::of(world.sender()));
+    let leader = world.agents[2].pid();
+    let load = Load::of(world.sender());
     let (granted, asked, told) = thread::scope(|scope| {
         let asking = ask_meanwhile(scope, world.sender(), (&watcher, "Watch"), watch, WATCH * 3);
         let telling = ask_meanwhile(scope, world.sender(), (&relay, "Send"), tell, WATCH * 3);
@@ -126,7 +127,8 @@ fn failover(victim: Victim) {
     let runs = asked_for("ODEON_RUNS").unwrap_or(if full() { 5 } else { 1 });
     let mut took: Vec<Duration> = (0..runs).map(|_| run(victim)).collect();
     took.sort_unstable();
-    let (half, worst) = (took[took.len() / 2], took[took.len() - 1]);
+    let half = took[took.len() / 2];
+    let worst = took[took.len() - 1];
     figures(&format!("{victim:?} killed, {runs} runs: its last name answers after {half:.2?}, at worst {worst:.2?}"));
     // A single run beside other work is not a meaningful measurement.
     assert!(!full() || worst <= victim.limit(), "{victim:?}: {took:?}, and {:?} is the limit", victim.limit());

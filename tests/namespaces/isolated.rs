@@ -22,7 +22,8 @@ const FLAPS: u32 = 10;
 #[ignore = "needs root and network namespaces: tests/namespaces/run.sh"]
 fn an_isolated_host_keeps_its_anonymous_actors_and_its_names_move() {
     let world = World::start();
-    let (isolated, other) = (world.receiver(), world.sender());
+    let isolated = world.receiver();
+    let other = world.sender();
     let nameless = world.create(isolated, "probe.counter", None);
     let named = name_on(isolated);
     for actor in [&nameless, &named] {
@@ -30,9 +31,11 @@ fn an_isolated_host_keeps_its_anonymous_actors_and_its_names_move() {
     }
     let before = get(isolated, &named).expect("it answers");
     assert_eq!((&before["value"], &before["host"]), (&3.into(), &isolated.name.as_str().into()));
-    let (pid, boot) = (worker(isolated), boot(other, isolated));
+    let pid = worker(isolated);
+    let boot = boot(other, isolated);
 
-    let (began, isolation) = (Instant::now(), world.isolate());
+    let began = Instant::now();
+    let isolation = world.isolate();
     let elsewhere = wait_for("the name to live elsewhere", || {
         get(other, &named).filter(|now| now["epoch"].as_u64() > before["epoch"].as_u64())
     });
@@ -77,10 +80,12 @@ fn a_host_that_was_isolated_for_long_rejoins_as_a_new_incarnation() {
         return figures("a host that is given up: in the full form only, for the time that it takes");
     }
     let world = World::start();
-    let (isolated, other) = (world.receiver(), world.sender());
+    let isolated = world.receiver();
+    let other = world.sender();
     let nameless = world.create(isolated, "probe.counter", None);
     let before = boot(other, isolated);
-    let (began, isolation) = (Instant::now(), world.isolate());
+    let began = Instant::now();
+    let isolation = world.isolate();
     wait_within(DEATH_TIMEOUT, "the host to be given up", || {
         // Only the current leader logs this.
         [0, 2].into_iter().any(|host: usize| world.agents[host].log().contains("host declared dead")).then_some(())
@@ -119,7 +124,8 @@ fn a_host_that_was_isolated_for_long_rejoins_as_a_new_incarnation() {
 #[ignore = "needs root and network namespaces: tests/namespaces/run.sh"]
 fn a_link_that_flaps_evicts_no_host() {
     let world = World::start();
-    let (before, workers) = (incarnations(&world), world.agents.iter().map(worker).collect::<Vec<u64>>());
+    let before = incarnations(&world);
+    let workers = world.agents.iter().map(worker).collect::<Vec<u64>>();
     for _ in 0..FLAPS {
         // The link to the leader flaps, because the leader declares hosts dead.
         let cut = world.network.cut(&[(1, 2)]);

@@ -21,7 +21,8 @@ const AGENT_MAX: f64 = 256.0;
 fn messages_of_64_mib_do_not_slow_concurrent_asks() {
     let seconds: u64 = if full() { 30 } else { 8 };
     let world = World::start();
-    let (sender, receiver) = (world.sender(), world.receiver());
+    let sender = world.sender();
+    let receiver = world.receiver();
     let relay = world.create(sender, "probe.relay", None);
     let crowd = world.create(sender, "probe.crowd", None);
     let sequence = world.create(receiver, "probe.sequence", None);
@@ -39,7 +40,8 @@ fn messages_of_64_mib_do_not_slow_concurrent_asks() {
     ]);
     let suspected =
         || world.agents.iter().filter_map(|agent| agent.json(&["status"])["suspicions"].as_u64()).sum::<u64>();
-    let (usual, before) = (timed(), suspected());
+    let usual = timed();
+    let before = suspected();
     let send = json!({ "to": sequence, "count": seconds, "bytes": BYTES, "rate": 1.0 });
     let (sent, beside) = thread::scope(|scope| {
         let sending = ask_meanwhile(scope, sender, (&relay, "Send"), send, Duration::from_secs(seconds + 60));
@@ -54,7 +56,8 @@ fn messages_of_64_mib_do_not_slow_concurrent_asks() {
         }
         (sending.join().expect("the relay answers"), timing.join().expect("the crowd answers"))
     });
-    let (report, suspicions) = (receiver.ask(&sequence, "Gaps", ""), suspected() - before);
+    let report = receiver.ask(&sequence, "Gaps", "");
+    let suspicions = suspected() - before;
     let [usually, now] = [&usual, &beside].map(|timing| number(timing, "p99_us"));
     figures(&format!(
         "{seconds} messages of 64 MiB, one a second ({:.2} s behind): asks beside them p50 {:.0} → {:.0} µs, p99 {usually:.0} → {now:.0} µs, max {:.0} → {:.0} µs; {suspicions} suspicions; {memory}",

@@ -42,7 +42,8 @@ impl fmt::Display for Memory {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         for (number, (name, taken)) in self.taken.iter().enumerate() {
             let comma = if number > 0 { ", " } else { "" };
-            let (first, last) = (taken.first().unwrap_or(&0.0), taken.last().unwrap_or(&0.0));
+            let first = taken.first().unwrap_or(&0.0);
+            let last = taken.last().unwrap_or(&0.0);
             write!(f, "{comma}{name} {first:.1} → {last:.1} MiB (at most {:.1})", self.most(name))?;
         }
         Ok(())

@@ -7,7 +7,8 @@ use std::process::Command;
 #[ignore = "needs network namespaces"]
 fn a_machine_without_an_agent_deploys_and_asks() {
     let world = World::empty(4).form(3);
-    let (agent, probe) = (&world.agents[0], executable("probe"));
+    let agent = &world.agents[0];
+    let probe = executable("probe");
     let outside = |role: &str, program: &std::path::Path, args: &[&str]| {
         let token = agent.json(&["token", "create", "--role", role])["token"].take();
         let mut command = Command::new("ip");

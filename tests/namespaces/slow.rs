@@ -24,7 +24,8 @@ const GROWTH_MAX: f64 = 16.0;
 fn a_slow_receiver_causes_backpressure_and_no_memory_growth() {
     let seconds = if full() { 60 } else { 15 };
     let world = World::start();
-    let (sender, receiver) = (world.sender(), world.receiver());
+    let sender = world.sender();
+    let receiver = world.receiver();
     let relay = world.create(sender, "probe.relay", None);
     let sequence = world.create(receiver, "probe.sequence", None);
     assert_eq!(

@@ -72,7 +72,9 @@ fn a_blocked_path_is_reported_at_both_ends() {
 #[test]
 #[ignore = "needs root and network namespaces: tests/namespaces/run.sh"]
 fn a_host_with_two_networks_and_one_behind_nat_are_known_by_the_address_that_others_see() {
-    let (hosts, fourth, router) = (5, 3, 4);
+    let hosts = 5;
+    let fourth = 3;
+    let router = 4;
     let mut world = World::empty(hosts).form(3);
     world.network.add_network(fourth);
     world.network.add_nat(router);

@@ -63,7 +63,8 @@ fn the_standard_tools_accept_the_metrics_the_rules_and_the_api() {
 
 /// Starts an OTLP receiver. Returns its URL, and a channel with each span and the host that has sent it.
 fn collector() -> (String, mpsc::Receiver<(String, Value)>) {
-    let (listener, (sender, spans)) = (TcpListener::bind("127.0.0.1:0").expect("a free port"), mpsc::channel());
+    let listener = TcpListener::bind("127.0.0.1:0").expect("a free port");
+    let (sender, spans) = mpsc::channel();
     let url = format!("http://{}", listener.local_addr().expect("it is bound"));
     thread::spawn(move || {
         for stream in listener.incoming().take(100).flatten() {

@@ -9,7 +9,8 @@ fn pages_list_every_match_once() {
     let keys = ["a", "b c", "b/d", "bé", "c&d", "e"];
     keys.into_iter().zip(["h1", "h2"].into_iter().cycle()).for_each(|(key, host)| office.seat(key, host));
     for list in ["names", "actors"] {
-        let (mut names, mut after) = (Vec::new(), Some(String::new()));
+        let mut names = Vec::new();
+        let mut after = Some(String::new());
         while let Some(last) = after {
             let (_, head, body) =
                 http_with(&office.address, &format!("GET /v1/{list}?limit=2&type=probe.desk&after={last}"), "", "");

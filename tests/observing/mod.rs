@@ -15,7 +15,8 @@ struct Office {
 
 impl Office {
     fn start(hosts: usize, args: &[&str]) -> Self {
-        let (address, worker) = (free_address("127.0.0.1"), worker());
+        let address = free_address("127.0.0.1");
+        let worker = worker();
         let args = [args, &["--worker", &worker]].concat();
         let mut convention = Convention::one(&[&args[..], &["--http", &address]].concat());
         let token = convention.token("voter");

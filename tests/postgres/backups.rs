@@ -15,9 +15,11 @@ pub(super) fn with_state(url: &str) -> Vec<&str> {
 fn a_restore_fills_an_empty_database_and_never_overwrites_states() {
     let server = Postgres::new();
     server.sql("CREATE DATABASE postgres2");
-    let (used, empty) = (server.url(), format!("{}2", server.url()));
+    let used = server.url();
+    let empty = format!("{}2", server.url());
     let mut convention = Convention::one(&with_state(&used));
-    let (agent, backup) = (&convention.agents[0], convention.agents[0].data.with_extension("backup"));
+    let agent = &convention.agents[0];
+    let backup = convention.agents[0].data.with_extension("backup");
     let large = load::fill(agent, 3);
     raise(agent, "a", 100);
     assert_eq!(agent.json(&["backup", text(&backup)])["states"], large + 1);
@@ -34,7 +36,8 @@ fn a_restore_fills_an_empty_database_and_never_overwrites_states() {
 #[test]
 #[ignore = "needs Postgres"]
 fn the_tables_of_format_2_open() {
-    let (server, data) = (Postgres::new(), copy_of_data("2"));
+    let server = Postgres::new();
+    let data = copy_of_data("2");
     server.sql(&std::fs::read_to_string(data.path().join("postgres.sql")).expect("it is there"));
     format_2::assert_complete(&format_2::start(&data.path().join("postgres-h1"), &with_state(&server.url())));
 }
@@ -42,7 +45,8 @@ fn the_tables_of_format_2_open() {
 #[test]
 #[ignore = "needs Postgres"]
 fn the_tables_of_format_3_open() {
-    let (server, data) = (Postgres::new(), copy_of_data("3"));
+    let server = Postgres::new();
+    let data = copy_of_data("3");
     server.sql(&std::fs::read_to_string(data.path().join("postgres.sql")).expect("it is there"));
     format_3::assert_complete(&format_3::start(&data.path().join("postgres-h1"), &["--state", &server.url()]), 1);
 }
@@ -50,7 +54,8 @@ fn the_tables_of_format_3_open() {
 #[test]
 #[ignore = "needs Postgres"]
 fn the_tables_of_format_4_open() {
-    let (server, data) = (Postgres::new(), copy_of_data("4"));
+    let server = Postgres::new();
+    let data = copy_of_data("4");
     server.sql(&std::fs::read_to_string(data.path().join("postgres.sql")).expect("it is there"));
     format_4::assert_complete(&format_4::start(&data.path().join("postgres-h1"), &["--state", &server.url()]), 1);
 }

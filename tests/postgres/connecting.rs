@@ -11,7 +11,10 @@ use std::{fs, net::TcpListener, os::unix::fs::PermissionsExt};
 #[ignore = "needs Postgres"]
 fn urls_and_variables_select_the_same_server_as_in_psql() {
     let server = Postgres::new();
-    let (url, address, port, folder) = (server.url(), &server.address, server.port(), server.path(""));
+    let url = server.url();
+    let address = &server.address;
+    let port = server.port();
+    let folder = server.path("");
     server.sql("CREATE ROLE \"me@corp\" SUPERUSER LOGIN PASSWORD 'hush?&'");
     let mut clients = Clients::of(&server);
 
@@ -68,7 +71,9 @@ pub(super) fn agent_with_credentials(server: &Postgres, args: &[&str]) -> Agent 
     server.write("script", &format!("#!/bin/sh\nPGPASSWORD=hush PGPASSFILE=hush exec '{}' \"$@\"\n", odeon.display()));
     // A program that this process has written could still be open in a child of another test, and fail to start.
     server.run("install", &["script", "odeon"]);
-    let (program, data, url) = (server.path("odeon"), server.path("agent"), server.url().replace(":hush", ""));
+    let program = server.path("odeon");
+    let data = server.path("agent");
+    let url = server.url().replace(":hush", "");
     let args = [&["--bootstrap", "--state", &url], args].concat();
     let mut agent = Agent::spawn_of(program.as_ref(), "h1", &free_address("127.0.0.1"), data.as_ref(), &args);
     agent.ready();

@@ -27,7 +27,8 @@ fn doctor_says(agent: &Agent, text: &str) {
 #[test]
 #[ignore = "needs Postgres"]
 fn states_are_exported_and_imported() {
-    let (server, probe) = (Postgres::new(), executable("probe"));
+    let server = Postgres::new();
+    let probe = executable("probe");
     crate::states::export_and_import(&Convention::start(
         3,
         &["--worker", probe.to_str().expect("UTF-8"), "--state", &server.url()],
@@ -116,7 +117,8 @@ fn wrong_settings_and_another_conventions_database_are_refused_at_start() {
 fn actors_wait_for_a_database_that_is_down_read_only_rewound_or_without_tables() {
     let server = Postgres::new();
     let convention = Convention::one(&["--worker", &worker(1), "--state", &server.url()]);
-    let (agent, board) = (&convention.agents[0], "probe.board.lazy/a");
+    let agent = &convention.agents[0];
+    let board = "probe.board.lazy/a";
     let mut scores = 0;
     let mut survives = |breaks: &dyn Fn(), text: &str, repairs: &dyn Fn()| {
         score(agent, board, 0);
@@ -151,7 +153,8 @@ fn actors_wait_for_a_database_that_is_down_read_only_rewound_or_without_tables()
 #[test]
 #[ignore = "needs Postgres"]
 fn a_build_whose_review_waits_for_the_database_saves_nothing_before_its_verdict() {
-    let (server, build) = (Postgres::new(), |version| format!("{} account {version}", executable("probe").display()));
+    let server = Postgres::new();
+    let build = |version| format!("{} account {version}", executable("probe").display());
     let mut convention = Convention::one(&["--worker", &build("first"), "--state", &server.url()]);
     let agent = &mut convention.agents[0];
     agent.ask("probe.account/ann", "Pay", r#"{"cents": 500}"#);

@@ -73,7 +73,8 @@ fn no_setting_leaks_to_other_clients_of_a_pooler() {
 fn a_database_that_cannot_store_every_name_is_refused_at_start() {
     let server = Postgres::new();
     server.sql("CREATE DATABASE latin ENCODING 'LATIN1' TEMPLATE template0");
-    let (data, url) = (tempfile::tempdir().expect("a folder"), format!("{}?dbname=latin", server.url()));
+    let data = tempfile::tempdir().expect("a folder");
+    let url = format!("{}?dbname=latin", server.url());
     let ran = Agent::fails("h1", "127.0.0.1", data.path(), &["--bootstrap", "--state", &url]);
     assert!(ran.code == 6 && ran.err.contains("LATIN1") && ran.err.contains("--encoding=UTF8"), "{ran:?}");
 }
@@ -81,7 +82,8 @@ fn a_database_that_cannot_store_every_name_is_refused_at_start() {
 #[test]
 #[ignore = "needs Postgres"]
 fn existing_tables_open_in_a_database_with_another_encoding() {
-    let (server, data) = (Postgres::new(), copy_of_data("2"));
+    let server = Postgres::new();
+    let data = copy_of_data("2");
     server.sql("CREATE DATABASE latin ENCODING 'LATIN1' TEMPLATE template0");
     let url = format!("{}?dbname=latin", server.url());
     let dump = std::fs::read_to_string(data.path().join("postgres.sql")).expect("it is there");
@@ -111,7 +113,8 @@ fn a_request_that_the_server_refuses_does_not_fail_the_others() {
 #[test]
 #[ignore = "needs Postgres"]
 fn metrics_count_the_states_in_the_database() {
-    let (server, address) = (Postgres::new(), free_address("127.0.0.1"));
+    let server = Postgres::new();
+    let address = free_address("127.0.0.1");
     let convention = Convention::one(&["--worker", &worker(1), "--state", &server.url(), "--http", &address]);
     score(&convention.agents[0], "probe.board/a", 0);
     // These are more rows than one step of the count reads. Every third one is a deleted state.

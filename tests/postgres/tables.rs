@@ -13,7 +13,8 @@ use crate::{
 fn a_table_is_exported_loses_a_page_is_repaired_and_is_deleted() {
     let server = Postgres::new();
     let convention = start(1, &["--state", &server.url()], 5000);
-    let (agent, file) = (&convention.agents[0], convention.agents[0].data.join("rest.jsonl"));
+    let agent = &convention.agents[0];
+    let file = convention.agents[0].data.join("rest.jsonl");
     export_and_import_under_load(agent);
 
     // The new table is not in the worker's cache.
@@ -49,7 +50,8 @@ fn a_backlog_is_counted_reviewed_exported_and_imported() {
 fn older_pages_replace_those_of_a_lost_flush_and_pages_without_a_state_are_reported() {
     let server = Postgres::new();
     let convention = start(1, &["--state", &server.url()], 3000);
-    let (agent, file) = (&convention.agents[0], convention.agents[0].data.join("rest.jsonl"));
+    let agent = &convention.agents[0];
+    let file = convention.agents[0].data.join("rest.jsonl");
     agent.ask(JOURNAL, "Append", "3000");
     agent.ask(JOURNAL, "Append", "0");
     agent.json(&["stop", JOURNAL]);
@@ -70,7 +72,8 @@ fn older_pages_replace_those_of_a_lost_flush_and_pages_without_a_state_are_repor
 fn an_outage_fails_the_read_of_an_ask_but_is_not_recorded_as_the_outcome_of_a_message() {
     let server = Postgres::new();
     let convention = start(1, &["--state", &server.url()], 3000);
-    let (agent, file) = (&convention.agents[0], convention.agents[0].data.join("states.jsonl"));
+    let agent = &convention.agents[0];
+    let file = convention.agents[0].data.join("states.jsonl");
     // The imported table is not in the worker's cache.
     agent.json(&["state", "export", text(&file)]);
     agent.json(&["state", "import", "--replace", text(&file)]);
@@ -89,7 +92,8 @@ fn an_outage_fails_the_read_of_an_ask_but_is_not_recorded_as_the_outcome_of_a_me
 fn a_replaced_table_is_swept_although_an_instance_has_failed_during_its_load() {
     let server = Postgres::new();
     let convention = start(1, &["--state", &server.url()], 3000);
-    let (agent, file) = (&convention.agents[0], convention.agents[0].data.join("states.jsonl"));
+    let agent = &convention.agents[0];
+    let file = convention.agents[0].data.join("states.jsonl");
     server.sql(&format!("CREATE TABLE replaced AS SELECT * FROM odeon_states WHERE name <> '{JOURNAL}'"));
     agent.json(&["state", "export", text(&file)]);
     agent.json(&["state", "import", "--replace", text(&file)]);

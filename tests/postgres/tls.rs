@@ -49,7 +49,8 @@ fn url(server: &Postgres, host: &str, query: &str) -> String {
 #[ignore = "needs Postgres"]
 fn sslmode_decides_about_encryption_as_in_psql() {
     let server = Postgres::new();
-    let (plain, mode) = (server.url(), |mode: &str| format!("{}?sslmode={mode}", server.url()));
+    let plain = server.url();
+    let mode = |mode: &str| format!("{}?sslmode={mode}", server.url());
     self_sign(&server, "db", "db.test");
     self_sign(&server, "other", "other");
     let mut clients = Clients::of(&server);

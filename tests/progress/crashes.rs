@@ -7,7 +7,8 @@ use std::{fs, time::Duration};
 /// One host is the hardest case, because every crash also ends the sender.
 fn crash_until_named(begin: impl Fn(&Agent, &str), kind: &str) -> (Convention, Value) {
     let convention = Convention::one(&[]);
-    let (h1, flaw) = (&convention.agents[0], convention.agents[0].data.join("flaw"));
+    let h1 = &convention.agents[0];
+    let flaw = convention.agents[0].data.join("flaw");
     deploy(h1);
     fs::write(&flaw, "abort").expect("the directory exists");
     begin(h1, text(&flaw));
@@ -45,7 +46,8 @@ fn a_delivery_that_crashes_its_worker_is_named_and_can_be_returned() {
 #[test]
 fn a_delivery_from_another_host_lets_the_worker_recover_between_its_crashes() {
     let convention = start();
-    let (h1, flaw) = (&convention.agents[0], convention.agents[0].data.join("flaw"));
+    let h1 = &convention.agents[0];
+    let flaw = convention.agents[0].data.join("flaw");
     for (key, host) in [("sender", "h1"), ("victim", "h3"), ("bystander", "h3")] {
         h1.json(&["create", "probe.hub", "--name", &hub(key), "--on", host]);
     }
@@ -75,14 +77,16 @@ fn a_reminder_that_crashes_its_worker_is_named_and_runs_after_a_fix() {
 #[test]
 fn a_returned_hook_that_fails_is_named_and_takes_effect_once_after_a_fix() {
     let convention = Convention::one(&[]);
-    let (h1, flaw) = (&convention.agents[0], convention.agents[0].data.join("flaw"));
+    let h1 = &convention.agents[0];
+    let flaw = convention.agents[0].data.join("flaw");
     deploy(h1);
     fs::write(&flaw, "panic").unwrap();
     // That receiver has no handler for a load, so it rejects the delivery.
     fan(h1, "sender", &json!({ "count": 1, "route": ["probe.saver/1"], "hook_poison": flaw }));
     let is_stuck = |problem: &Value| problem["kind"] == "stuck_delivery";
     let problem = wait_within(Duration::from_secs(60), "the problem", || problems(h1).into_iter().find(is_stuck));
-    let (cause, remedy) = (problem["cause"].to_string(), problem["remedy"].to_string());
+    let cause = problem["cause"].to_string();
+    let remedy = problem["remedy"].to_string();
     assert!(cause.contains("`returned` hook has failed") && cause.contains("is poisoned"), "{problem}");
     assert!(remedy.contains("a fix for the hook") && !remedy.contains("deliveries return"), "{problem}");
     fs::remove_file(&flaw).unwrap();

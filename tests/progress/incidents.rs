@@ -30,7 +30,8 @@ impl Cluster {
     /// Waits at most 30 s for problems, each given by its kind, its subject and a part of its cause.
     #[track_caller]
     fn until_reported(&self, expected: &[(&str, &str, &str)]) {
-        let (h1, began) = (&self.convention.agents[0], Instant::now());
+        let h1 = &self.convention.agents[0];
+        let began = Instant::now();
         for (kind, subject, cause) in expected {
             let matches = |problem: &Value| {
                 let has = |field: &str, part| problem[field].as_str().is_some_and(|text| text.contains(part));
@@ -43,7 +44,8 @@ impl Cluster {
             });
         }
         let metrics = String::from_iter(self.addresses.iter().map(|address| http(address, "GET /metrics", "").1));
-        let (status, doctor) = (h1.odeon(&["status"]).out, h1.odeon(&["doctor"]).out);
+        let status = h1.odeon(&["status"]).out;
+        let doctor = h1.odeon(&["doctor"]).out;
         for (kind, _, cause) in expected {
             assert!(metrics.contains(&format!("odeon_problems{{kind=\"{kind}\"")), "no metric has {kind}");
             assert!(status.contains(cause), "{cause} is not in {status}");
@@ -111,7 +113,8 @@ pub(crate) fn stage_stuck_work(overview: OverviewCheck) {
     assert_eq!(h1.odeon(&["deliveries", "return", &hub("poisoner"), &first]).code, 4);
     h1.json(&["deliveries", "retry", &hub("poisoner"), &stuck_id(h1, "poisoner")]);
     // After a restart, the sender cannot know that no attempt has arrived.
-    let (leaver, id) = (hub("leaver"), stuck_id(h1, "leaver"));
+    let leaver = hub("leaver");
+    let id = stuck_id(h1, "leaver");
     let epoch = h1.json(&["inspect", &leaver])["epoch"].clone();
     h1.json(&["stop", &leaver]);
     wait_for("the sender to restart", || {
@@ -146,7 +149,8 @@ pub(crate) fn stage_losses(overview: OverviewCheck) {
     read(&cluster.convention.agents[0], &hub("a"), "Tally");
     let resources = &cluster.convention.agents[0].json(&["status"])["resources"]["h3"];
     assert!(["memory_free_bytes", "disk_free_bytes"].iter().all(|field| resources[field].is_u64()), "{resources}");
-    let (h2, mut killed) = (&cluster.convention.agents[1], 0);
+    let h2 = &cluster.convention.agents[1];
+    let mut killed = 0;
     for _ in 0..3 {
         killed = wait_for("the worker to run", || {
             let worker = &h2.json(&["workers"])[0];

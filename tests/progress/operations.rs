@@ -10,7 +10,8 @@ use tokio::task::JoinSet;
 fn a_delivery_that_was_poisoned_before_does_not_fail_a_deploy() {
     let probe = executable("probe");
     let convention = Convention::one(&["--worker", &format!("{} pressure", text(&probe))]);
-    let (h1, flaw) = (&convention.agents[0], convention.agents[0].data.join("flaw"));
+    let h1 = &convention.agents[0];
+    let flaw = convention.agents[0].data.join("flaw");
     fs::write(&flaw, "").unwrap();
     fan(h1, "poisoner", &json!({ "count": 1, "route": [hub("victim")], "poison": flaw }));
     wait_for("the delivery to be stuck", || h1.json(&["deliveries", "--stuck"]).get(0).map(drop));
@@ -41,7 +42,8 @@ fn dormant_actors_that_are_pinned_to_a_removed_host_are_named() {
 #[test]
 fn creating_a_dormant_actor_again_unpins_it_and_loses_no_delivery() {
     let convention = start();
-    let (h1, name) = (&convention.agents[0], hub("pinned"));
+    let h1 = &convention.agents[0];
+    let name = hub("pinned");
     h1.json(&["create", "probe.hub", "--name", &name, "--on", "h3"]);
     h1.ask(&name, "Toil", r#"{"millis": 0}"#);
     h1.json(&["stop", &name]);
@@ -78,10 +80,8 @@ fn assert_vote_has_moved(agent: &mut Agent) {
 fn an_evicted_voter_learns_that_it_was_replaced() {
     let mut convention = Convention::start(3, &[]);
     for evicted in 0..4 {
-        let (address, token) = (
-            convention.agents[evicted + 1].quic.clone(),
-            convention.agents[evicted].odeon(&["token", "create", "--role", "voter"]),
-        );
+        let address = convention.agents[evicted + 1].quic.clone();
+        let token = convention.agents[evicted].odeon(&["token", "create", "--role", "voter"]);
         let (name, quic, data) = convention.next_place();
         convention.agents.push(Agent::spawn_at(
             &name,
@@ -102,7 +102,8 @@ async fn a_burst_that_creates_a_troupe_is_spread_over_its_members() {
     let admin = Admin::connect(&convention.agents[0].data.join("agent.sock")).await.unwrap();
     for key in 0..9 {
         let ask = |_| {
-            let (admin, crew) = (admin.clone(), Address::named(format!("probe.crew/{key}"), true));
+            let admin = admin.clone();
+            let crew = Address::named(format!("probe.crew/{key}"), true);
             async move { admin.ask_json(&crew, "Roll", "", Duration::from_secs(20)).await.unwrap() }
         };
         let rolls = JoinSet::from_iter((0..16).map(ask)).join_all().await;

@@ -22,14 +22,17 @@ use tokio::{task::JoinSet, time::sleep_until};
 fn open_loop(convention: &Convention, name: &str, asks: impl Iterator<Item = (u64, u64)>) -> [u64; 3] {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("a runtime");
     runtime.block_on(async {
-        let (mut admins, mut tasks, mut counts) = (Vec::new(), JoinSet::new(), [0; 3]);
+        let mut admins = Vec::new();
+        let mut tasks = JoinSet::new();
+        let mut counts = [0; 3];
         for agent in &convention.agents {
             admins.push(Admin::connect(&agent.data.join("agent.sock")).await.expect("the agent runs"));
         }
         let began = tokio::time::Instant::now();
         for ((at, millis), admin) in asks.zip(admins.iter().cloned().cycle()) {
             sleep_until(began + Duration::from_millis(at)).await;
-            let (target, fields) = (Address::named(name, true), json!({ "millis": millis }).to_string());
+            let target = Address::named(name, true);
+            let fields = json!({ "millis": millis }).to_string();
             tasks.spawn(async move { admin.ask_json(&target, "Toil", &fields, Duration::from_secs(2)).await });
         }
         for outcome in tasks.join_all().await {
@@ -80,7 +83,8 @@ fn three_thousand_senders_regain_their_rate_after_a_restart_and_a_kill() {
             let state = agent.json(&["state", "show", "probe.payer/0"]);
             (Instant::now(), state["received"].as_f64().or(state["fields"]["received"].as_f64()).expect("a count"))
         };
-        let ((began, first), (ended, last)) = (after(6), after(4));
+        let (began, first) = after(6);
+        let (ended, last) = after(4);
         (last - first) / (ended - began).as_secs_f64()
     };
     let normal = rate(&convention.agents[0]);
@@ -110,7 +114,8 @@ fn three_thousand_senders_regain_their_rate_after_a_restart_and_a_kill() {
 #[ignore = "a measurement: .ci/long progress"]
 fn reminders_are_on_time_beside_slow_ones() {
     const COUNT: usize = 15_000;
-    let (convention, first) = (start(), unix_millis() + 25_000);
+    let convention = start();
+    let first = unix_millis() + 25_000;
     let ask = |name, message, fields| Request { name, message, fields, repeat: Repeat::Always };
     let slow = move |key| ask(hub(key), "Plan", json!({ "at": first + 2000, "millis": 8000 }));
     let quick = move |key| ask(format!("probe.alarm/{key}"), "SetAlarm", json!({ "at": first + key as u64 }));
@@ -130,8 +135,10 @@ fn reminders_are_on_time_beside_slow_ones() {
 #[ignore = "a measurement: .ci/long progress"]
 fn many_large_saves_cost_no_worker_and_delay_no_small_actor_for_long() {
     let convention = start();
-    let (h1, workers) = (&convention.agents[0], || Vec::from_iter(convention.agents.iter().map(Agent::children)));
-    let (before, fields) = (workers(), json!({ "bytes": 900_000 }));
+    let h1 = &convention.agents[0];
+    let workers = || Vec::from_iter(convention.agents.iter().map(Agent::children));
+    let before = workers();
+    let fields = json!({ "bytes": 900_000 });
     h1.ask("probe.saver/small", "Pad", r#"{"bytes": 1}"#);
     let asks = Asks::unpaced(&convention, move |index| Request {
         name: format!("probe.saver/{}", index % 60),
@@ -139,14 +146,17 @@ fn many_large_saves_cost_no_worker_and_delay_no_small_actor_for_long() {
         fields: fields.clone(),
         repeat: Repeat::Always,
     });
-    let (began, mut waits) = (Instant::now(), Vec::new());
+    let began = Instant::now();
+    let mut waits = Vec::new();
     while began.elapsed() < Duration::from_secs(20) {
         let asked = Instant::now();
         h1.ask("probe.saver/small", "Pad", r#"{"bytes": 1}"#);
         waits.push(asked.elapsed());
     }
     waits.sort_unstable();
-    let (count, median, longest) = (asks.stop(), waits[waits.len() / 2], waits[waits.len() - 1]);
+    let count = asks.stop();
+    let median = waits[waits.len() / 2];
+    let longest = waits[waits.len() - 1];
     println!("beside {count} large changes, a small actor has waited {median:?} (p50) and at most {longest:?}");
     assert_eq!(workers(), before);
 }
@@ -154,8 +164,10 @@ fn many_large_saves_cost_no_worker_and_delay_no_small_actor_for_long() {
 #[test]
 #[ignore = "a measurement: .ci/long progress"]
 fn new_actors_avoid_a_host_that_hardly_runs() {
-    let (convention, began) = (start(), Instant::now());
-    let (h1, slow) = (&convention.agents[0], convention.agents[2].pid());
+    let convention = start();
+    let began = Instant::now();
+    let h1 = &convention.agents[0];
+    let slow = convention.agents[2].pid();
     let is_running = || began.elapsed() < Duration::from_secs(25);
     let waits = std::thread::scope(|scope| {
         scope.spawn(|| {
@@ -188,7 +200,8 @@ fn new_actors_avoid_a_host_that_hardly_runs() {
 #[ignore = "long: .ci/long soak"]
 fn memory_levels_off_in_a_soak() {
     let minutes: usize = std::env::var("ODEON_SOAK_MINUTES").map_or(30, |text| text.parse().expect("a number"));
-    let (convention, mut totals) = (start(), Vec::new());
+    let convention = start();
+    let mut totals = Vec::new();
     let asks = Asks::paced(&convention, 200, |index| Request {
         name: hub(index),
         message: "Fan",
@@ -205,7 +218,8 @@ fn memory_levels_off_in_a_soak() {
         println!("minute {minute}, {} actors. MiB: agents {agents:?}, workers {workers:?}, disk {disk}", asks.begun());
         totals.push(agents.iter().chain(&workers).sum::<u64>());
     }
-    let (count, h1) = (asks.stop() as u64, &convention.agents[0]);
+    let count = asks.stop() as u64;
+    let h1 = &convention.agents[0];
     wait_for("all loads to arrive", || {
         let arrived = (0..10).filter_map(|sink| read(h1, &hub(format!("sink{sink}")), "Tally")["arrived"].as_u64());
         (arrived.sum::<u64>() == 2 * count).then_some(())

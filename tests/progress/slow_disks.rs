@@ -23,7 +23,8 @@ fn slow_disks_cost_neither_the_leader_nor_an_actor() {
     let names = Vec::from_iter((0..9).map(|key| format!("probe.saver/{key}")));
     names.iter().for_each(|name| drop(read(h1, name, "Tally")));
     let epochs = || Vec::from_iter(names.iter().map(|name| h1.json(&["inspect", name])["epoch"].clone()));
-    let (leader, before) = (h1.json(&["status"])["leader"].clone(), epochs());
+    let leader = h1.json(&["status"])["leader"].clone();
+    let before = epochs();
     fs::write(folder.path().join("slow"), "").unwrap();
     // Every second ask creates an actor, so the name directory is written all the time.
     let asks = Asks::paced(&convention, 12, |index| Request {
@@ -33,7 +34,8 @@ fn slow_disks_cost_neither_the_leader_nor_an_actor() {
         // A creation waits for several commits in a row, which can take longer than the timeout of one ask.
         repeat: if index % 2 == 0 { Repeat::IfNotRun } else { Repeat::Always },
     });
-    let (began, mut reported) = (Instant::now(), None);
+    let began = Instant::now();
+    let mut reported = None;
     while began.elapsed() < Duration::from_secs(120) {
         convention.agents.iter().for_each(|agent| assert_eq!(agent.json(&["status"])["leader"], leader));
         reported =

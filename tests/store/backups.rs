@@ -43,7 +43,8 @@ fn a_backup_without_a_quorum_needs_a_flag_and_restores_the_states() {
 fn after_a_restore_without_states_actors_wait_for_the_import() {
     let mut convention = Convention::one(&worker());
     let first = &convention.agents[0];
-    let (backup, export) = (beside(first, "backup"), beside(first, "jsonl"));
+    let backup = beside(first, "backup");
+    let export = beside(first, "jsonl");
     raise(first, "a", 100);
     first.json(&["backup", text(&backup), "--without-states"]);
     raise(first, "later", 5);
@@ -84,7 +85,8 @@ fn a_replica_beside_a_restored_directory_is_used() {
 #[test]
 fn a_failed_export_keeps_the_previous_one_and_a_cut_export_is_not_imported() {
     let mut convention = three_with_a_counter();
-    let (export, cut) = (beside(&convention.agents[0], "jsonl"), beside(&convention.agents[0], "cut"));
+    let export = beside(&convention.agents[0], "jsonl");
+    let cut = beside(&convention.agents[0], "cut");
     raise(&convention.agents[0], "b", 1);
     convention.agents[0].json(&["state", "export", text(&export)]);
     let previous = fs::read_to_string(&export).expect("it is there");
@@ -105,7 +107,8 @@ fn a_failed_export_keeps_the_previous_one_and_a_cut_export_is_not_imported() {
 #[test]
 fn an_import_replaces_the_states_of_running_actors() {
     let convention = three_with_a_counter();
-    let (agent, export) = (&convention.agents[0], beside(&convention.agents[0], "jsonl"));
+    let agent = &convention.agents[0];
+    let export = beside(&convention.agents[0], "jsonl");
     agent.json(&["state", "export", text(&export)]);
     for _ in 0..2 {
         assert_eq!(raise(agent, "a", 5), 105);
@@ -117,7 +120,8 @@ fn an_import_replaces_the_states_of_running_actors() {
 #[test]
 fn a_state_that_replaced_a_running_actor_can_be_deleted() {
     let convention = three_with_a_counter();
-    let (agent, export) = (&convention.agents[0], beside(&convention.agents[0], "jsonl"));
+    let agent = &convention.agents[0];
+    let export = beside(&convention.agents[0], "jsonl");
     agent.json(&["state", "export", text(&export)]);
     for round in 0..20 {
         agent.json(&["state", "import", text(&export), "--replace"]);
@@ -138,7 +142,8 @@ fn a_standbys_backup_goes_through_pipes_and_a_truncated_one_leaves_nothing() {
     let mut command = Command::new(executable("odeon"));
     command.args(["backup", "-"]).env("ODEON_AGENT", standby.data.join("agent.sock"));
     let backup = wait_for("the standby's log", || command.output().ok().filter(|ran| ran.status.success())).stdout;
-    let (file, (name, ip, data)) = (beside(standby, "backup"), convention.next_place());
+    let file = beside(standby, "backup");
+    let (name, ip, data) = convention.next_place();
     convention.agents.iter_mut().for_each(Agent::kill);
     let restore_from = |bytes: &[u8]| {
         fs::write(&file, bytes).expect("it can be written");
@@ -162,7 +167,8 @@ fn files_in(folder: &Path) -> Vec<PathBuf> {
 
 #[test]
 fn scheduled_backups_are_rotated_pause_without_a_quorum_and_restore() {
-    let (folder, address) = (tempfile::tempdir().expect("a folder"), free_address("127.0.0.1"));
+    let folder = tempfile::tempdir().expect("a folder");
+    let address = free_address("127.0.0.1");
     let schedule = |every| {
         let args =
             ["--backup-every", every, "--backup-to", text(folder.path()), "--backup-keep", "2", "--http", &address];
@@ -190,8 +196,10 @@ fn scheduled_backups_are_rotated_pause_without_a_quorum_and_restore() {
 
 #[test]
 fn a_remote_backup_needs_its_own_token_and_restores() {
-    let (mut convention, folder) = (Convention::one(&worker()), tempfile::tempdir().expect("a folder"));
-    let (first, file) = (&convention.agents[0], folder.path().join("backup"));
+    let mut convention = Convention::one(&worker());
+    let folder = tempfile::tempdir().expect("a folder");
+    let first = &convention.agents[0];
+    let file = folder.path().join("backup");
     raise(first, "a", 100);
     let remote = |role, command: &[&str]| {
         odeon(&[&["--remote", &first.quic, "--token", &convention.token(role)], command].concat())

@@ -102,7 +102,8 @@ fn an_export_is_imported_into_a_new_cluster() {
 
 #[test]
 fn a_standalone_state_folder_opens() {
-    let (data, address) = (copy_of_data("3"), free_address("127.0.0.1"));
+    let data = copy_of_data("3");
+    let address = free_address("127.0.0.1");
     let mut service = Command::new(executable("poll"));
     service
         .env_clear()

@@ -5,7 +5,8 @@ use super::{load::Load, *};
 /// Starts a host that joins through another one, and waits until it is ready.
 fn join(convention: &mut Convention, through: usize) {
     let token = convention.agents[through].json(&["token", "create"])["token"].as_str().expect("a token").to_owned();
-    let ((name, ip, data), peer) = (convention.next_place(), convention.agents[through].quic.clone());
+    let (name, ip, data) = convention.next_place();
+    let peer = convention.agents[through].quic.clone();
     let mut agent =
         Agent::spawn_at(&name, &crate::harness::free_address(&ip), &data, &["--join", &peer, "--token", &token]);
     agent.ready();
@@ -16,11 +17,13 @@ fn join(convention: &mut Convention, through: usize) {
 fn grow_shrink_and_restore(megabytes: usize) {
     let mut convention = Convention::one(&[]);
     convention.agents[0].json(&["deploy", "probe", &PROBE]);
-    let (large, load) = (load::fill(&convention.agents[0], megabytes), Load::start(&convention.agents[0]));
+    let large = load::fill(&convention.agents[0], megabytes);
+    let load = Load::start(&convention.agents[0]);
     (0..4).for_each(|_| join(&mut convention, 0));
     load.fall_back_to(&convention.agents[4]);
 
-    let (backup, when_backup_began) = (convention.agents[0].data.with_extension("backup"), load.acknowledged());
+    let backup = convention.agents[0].data.with_extension("backup");
+    let when_backup_began = load.acknowledged();
     let taken = convention.agents[0].json(&["backup", text(&backup)]);
     assert_eq!((&taken["consistent"], &taken["builds"]), (&json!(true), &json!(1)), "{taken}");
 

@@ -83,7 +83,8 @@ async fn raise_for_ever(shared: Arc<Mutex<Shared>>, key: usize, pause: Duration)
         if let Ok(admin) = Admin::connect(&socket).await {
             while let Ok(reply) = admin.ask_json(&name, "Raise", r#"{"by": 1}"#, Duration::from_secs(5)).await {
                 {
-                    let (value, mut shared): (i64, _) = (reply.parse().expect("a number"), lock(&shared));
+                    let value: i64 = reply.parse().expect("a number");
+                    let mut shared = lock(&shared);
                     let before = std::mem::replace(&mut shared.acknowledged[key], value);
                     shared.lost.extend((value <= before).then(|| format!("{name} replied {value} after {before}")));
                 }
@@ -112,12 +113,15 @@ pub(crate) fn ask_large(
 ) -> Vec<Result<String, String>> {
     runtime().block_on(async {
         let admin = Admin::connect(&agent.data.join("agent.sock")).await.expect("the agent runs");
-        let (mut asked, mut replies) = (JoinSet::new(), Vec::new());
+        let mut asked = JoinSet::new();
+        let mut replies = Vec::new();
         for key in 0..count {
             if asked.len() == at_once {
                 replies.extend(asked.join_next().await.map(|reply| reply.expect("no panic")));
             }
-            let (admin, message, fields) = (admin.clone(), message.to_owned(), fields.to_owned());
+            let admin = admin.clone();
+            let message = message.to_owned();
+            let fields = fields.to_owned();
             asked.spawn(async move {
                 let reply =
                     admin.ask_json(&address(format!("large{key}")), &message, &fields, Duration::from_secs(30)).await;

@@ -9,7 +9,8 @@ fn two_with_an_old_voter() -> Convention {
     raise(&convention.agents[0], "a", 100);
     until_replicated(&convention.agents[0], 2);
     convention.agents.iter_mut().rev().for_each(Agent::kill);
-    let (data, copy) = (convention.agents[0].data.clone(), convention.agents[0].data.with_extension("old"));
+    let data = convention.agents[0].data.clone();
+    let copy = convention.agents[0].data.with_extension("old");
     assert!(Command::new("cp").arg("-a").args([&data, &copy]).status().expect("cp runs").success());
     convention.agents.iter_mut().for_each(|agent| agent.again(&worker()));
     convention.agents.iter_mut().for_each(Agent::ready);

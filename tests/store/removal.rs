@@ -129,7 +129,8 @@ fn kill_the_voter_of_a_pair(convention: &mut Convention, load: &Load) {
 #[test]
 fn a_host_is_not_drained_while_its_actors_would_lose_changes() {
     let convention = Convention::start(2, &worker());
-    let (agent, name) = (&convention.agents[0], "probe.saved/large");
+    let agent = &convention.agents[0];
+    let name = "probe.saved/large";
     agent.ask(name, "Fill", r#"{"bytes": 2000000}"#);
     let host = agent.ask(name, "Look", "")["host"].as_str().expect("a name").to_owned();
     let holder = convention.agents.iter().find(|agent| agent.name == host).expect("its host");

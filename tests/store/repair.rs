@@ -33,7 +33,8 @@ fn a_restarted_replica_catches_up_and_is_enough_for_a_recovery() {
 #[test]
 fn an_old_copy_of_a_data_directory_is_detected_and_repaired() {
     let mut convention = three_with_a_counter();
-    let (data, copy) = (convention.agents[1].data.clone(), convention.agents[1].data.with_extension("old"));
+    let data = convention.agents[1].data.clone();
+    let copy = convention.agents[1].data.with_extension("old");
     assert!(convention.agents[1].stop());
     assert!(Command::new("cp").arg("-a").args([&data, &copy]).status().expect("cp runs").success());
     convention.restart(1, &worker());
@@ -55,7 +56,8 @@ fn an_old_copy_of_a_data_directory_is_detected_and_repaired() {
 #[test]
 fn a_follower_starts_from_an_old_copy_while_its_leader_runs() {
     let mut convention = three_with_a_counter();
-    let (data, copy) = (convention.agents[2].data.clone(), convention.agents[2].data.with_extension("old"));
+    let data = convention.agents[2].data.clone();
+    let copy = convention.agents[2].data.with_extension("old");
     assert!(convention.agents[2].stop());
     assert!(Command::new("cp").arg("-a").args([&data, &copy]).status().expect("cp runs").success());
     convention.restart(2, &worker());
@@ -72,7 +74,8 @@ fn a_follower_starts_from_an_old_copy_while_its_leader_runs() {
 #[test]
 fn every_host_reports_a_dead_replica_and_no_command_waits_for_it() {
     let mut convention = three_with_a_counter();
-    let (token, address) = (convention.token("member"), free_address("127.0.0.1"));
+    let token = convention.token("member");
+    let address = free_address("127.0.0.1");
     convention.spawn(&token, &["--http", &address]).ready();
     convention.agents[2].kill();
     let member = &convention.agents[3];
@@ -130,7 +133,8 @@ fn an_adoption_keeps_the_last_complete_replica_after_the_others_were_wiped() {
         fs::remove_file(agent.data.join("states.redb")).expect("it is there");
         agent.again(&worker());
     }
-    let (first, second) = (&convention.agents[0], &convention.agents[1]);
+    let first = &convention.agents[0];
+    let second = &convention.agents[1];
     wait_for("doctor to explain", || first.odeon(&["doctor"]).out.contains("`odeon state adopt h1`").then_some(()));
     wait_for("h2 to know", || second.odeon(&["health"]).err.contains("has lost data").then_some(()));
     assert!(second.odeon(&["status"]).out.contains("UNAVAILABLE"));
@@ -174,7 +178,8 @@ fn a_single_host_that_lost_its_states_does_not_start_its_actors_empty() {
     let agent = &mut convention.agents[0];
     raise(agent, "a", 100);
     assert!(agent.stop());
-    let (file, aside) = (agent.data.join("states.redb"), agent.data.join("aside"));
+    let file = agent.data.join("states.redb");
+    let aside = agent.data.join("aside");
     fs::rename(&file, &aside).expect("it is there");
     agent.again(&worker());
     wait_for("the loss to be reported", || agent.odeon(&["health"]).err.contains("has lost data").then_some(()));
@@ -188,7 +193,8 @@ fn a_single_host_that_lost_its_states_does_not_start_its_actors_empty() {
 #[test]
 fn failover_is_reported_only_once_the_states_are_replicated() {
     let mut convention = Convention::one(&worker());
-    let (large, token) = (load::fill(&convention.agents[0], 20), convention.token("voter"));
+    let large = load::fill(&convention.agents[0], 20);
+    let token = convention.token("voter");
     (0..2).for_each(|_| _ = convention.spawn(&token, &worker()));
     wait_for("failover", || (convention.agents[0].json(&["status"])["failover"] == true).then_some(()));
     convention.agents[0].kill();

@@ -6,7 +6,8 @@ use std::fs;
 
 /// Checks that an export has the rows and the other fields of one moment, and that an import replaces a running actor's table.
 pub(crate) fn export_and_import_under_load(agent: &Agent) {
-    let (file, writer) = (agent.data.join("states.jsonl"), Writer::start(agent));
+    let file = agent.data.join("states.jsonl");
+    let writer = Writer::start(agent);
     agent.json(&["state", "export", text(&file)]);
     writer.continues();
     drop(writer);
@@ -38,7 +39,8 @@ fn rows_of_two_versions_are_exported_and_imported_and_the_replaced_ones_are_swep
 #[test]
 fn rows_are_listed_in_pages_and_an_incomplete_export_is_refused() {
     let convention = start(1, &[], 3000);
-    let (agent, file) = (&convention.agents[0], convention.agents[0].data.join("states.jsonl"));
+    let agent = &convention.agents[0];
+    let file = convention.agents[0].data.join("states.jsonl");
     assert_eq!(agent.json(&["state", "list"]).as_array().map(Vec::len), Some(1));
     let page = agent.json(&["state", "rows", JOURNAL, "--after", "1997", "--limit", "1000"]);
     assert_eq!((&page["rows"][0]["value"]["number"], &page["next"]), (&json!(1998), &json!(2997)));

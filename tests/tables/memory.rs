@@ -18,7 +18,8 @@ fn ask_all(agent: &Agent, journals: u64, message: &'static str, body: u64) -> Ve
         let admin = Arc::new(Admin::connect(&agent.data.join("agent.sock")).await.expect("the agent runs"));
         let mut asks = JoinSet::new();
         for key in 0..journals {
-            let (admin, name) = (admin.clone(), format!("probe.journal/{key}").parse().expect("a name"));
+            let admin = admin.clone();
+            let name = format!("probe.journal/{key}").parse().expect("a name");
             asks.spawn(async move {
                 let deadline = Instant::now() + PATIENCE;
                 loop {
@@ -38,7 +39,8 @@ fn all_reply(agent: &Agent, journals: u64, (message, body): (&'static str, u64),
     let began = Instant::now();
     let replies = ask_all(agent, journals, message, body);
     let peak = |pid| status_of(pid, "VmHWM:").expect("the process runs") >> 10;
-    let (agent_peak, worker_peak) = (peak(agent.pid()), agent.children().into_iter().map(peak).max());
+    let agent_peak = peak(agent.pid());
+    let worker_peak = agent.children().into_iter().map(peak).max();
     println!("{message}: {:.1?}, agent {agent_peak} MiB, worker {worker_peak:?} MiB", began.elapsed());
     let wrong = Vec::from_iter(replies.iter().filter(|reply| **reply != Ok(expected.to_string())));
     assert!(wrong.is_empty(), "{} wrong replies, for example {:?}", wrong.len(), wrong[0]);

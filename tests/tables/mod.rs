@@ -79,9 +79,12 @@ struct Writer {
 
 impl Writer {
     fn start(agent: &Agent) -> Self {
-        let (socket, acknowledged, runtime) = (agent.data.join("agent.sock"), Arc::new(AtomicU64::new(0)), runtime());
-        let (rows, journal, patience) =
-            (acknowledged.clone(), JOURNAL.parse().expect("a name"), Duration::from_secs(5));
+        let socket = agent.data.join("agent.sock");
+        let acknowledged = Arc::new(AtomicU64::new(0));
+        let runtime = runtime();
+        let rows = acknowledged.clone();
+        let journal = JOURNAL.parse().expect("a name");
+        let patience = Duration::from_secs(5);
         runtime.spawn(async move {
             loop {
                 let admin = Admin::connect(&socket).await;
@@ -128,7 +131,8 @@ fn stays_exact_through_operations(rows: u64, kills: usize) {
     says(&deploy(h1, "narrow"), false, "probe.journal/a, row 256 (field `number`: the value 256 does not fit in u8)");
     says(&deploy(h1, "other-keys"), false, "the upgrade does not keep the table `entries`");
     says(&deploy(h1, "v2"), true, "entries.is_new");
-    let (backup, before_backup) = (h1.data.with_extension("backup"), writer.continues());
+    let backup = h1.data.with_extension("backup");
+    let before_backup = writer.continues();
     assert_eq!(h1.json(&["backup", text(&backup)])["states"], 1);
     let acknowledged = writer.continues();
     assert!(h1.json(&["state", "check"])["rows"].as_u64() >= Some(acknowledged));

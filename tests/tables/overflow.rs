@@ -40,7 +40,8 @@ pub(crate) fn assert_exact(agent: &Agent, questions: u64) {
 /// Checks that a waiting backlog is counted, reviewed, exported and imported.
 pub(crate) fn backlog_survives_an_export(agent_args: &[&str]) {
     let convention = Convention::start(1, agent_args);
-    let (agent, file) = (&convention.agents[0], convention.agents[0].data.join("states.jsonl"));
+    let agent = &convention.agents[0];
+    let file = convention.agents[0].data.join("states.jsonl");
     says(&deploy(agent, "alone"), true, "is running");
     begin(agent, 2000, 4, 1000);
     assert_eq!(agent.json(&["inspect", SURVEY])["workflow"]["delivery_count"], 2001);
@@ -53,7 +54,8 @@ pub(crate) fn backlog_survives_an_export(agent_args: &[&str]) {
         line.get_mut("shapes").and_then(|shapes| shapes.as_object_mut()?.remove("#workflow"));
         line.to_string() + "\n"
     };
-    let (edited, exported) = (file.with_extension("edited"), fs::read_to_string(&file).expect("the export"));
+    let edited = file.with_extension("edited");
+    let exported = fs::read_to_string(&file).expect("the export");
     fs::write(&edited, String::from_iter(exported.lines().map(without_workflow))).expect("a file");
     agent.json(&["state", "import", text(&edited)]);
     assert_eq!(agent.json(&["state", "check"])["tables"], 0);

@@ -14,7 +14,8 @@ const IDLE: Duration = Duration::from_secs(3);
 fn latencies(agent: &Agent, (name, message): (&str, &str), bodies: impl Iterator<Item = String>) -> Vec<Duration> {
     runtime().block_on(async {
         let admin = Admin::connect(&agent.data.join("agent.sock")).await.expect("the agent runs");
-        let (name, mut all) = (name.parse().expect("a name"), Vec::new());
+        let name = name.parse().expect("a name");
+        let mut all = Vec::new();
         for body in bodies {
             let began = Instant::now();
             admin.ask_json(&name, message, &body, Duration::from_secs(30)).await.expect("a reply");
@@ -95,7 +96,8 @@ fn ten_million_rows_need_little_memory() {
     until_replicated(h1, 3);
     gather(h1);
     convention.agents[0].kill();
-    let (began, h2) = (Instant::now(), &convention.agents[1]);
+    let began = Instant::now();
+    let h2 = &convention.agents[1];
     for ask in [[COUNTER, "Look", "null"], [JOURNAL, "ReadRow", "5"]] {
         wait_for("a reply", || {
             (h2.odeon(&[&["ask", "--timeout", "200ms"], &ask[..]].concat()).code == 0).then_some(())
@@ -123,7 +125,8 @@ fn the_same_changes_as_upserts() {
                 "INSERT INTO entries VALUES ({key}, repeat('y', 95)) ON CONFLICT (key) DO UPDATE SET text = excluded.text"
             );
             server.write("upsert.sql", &format!("\\set key random(1, {rows})\n{upsert}"));
-            let (before, mut bench) = (checkpointed(), server.command("pgbench"));
+            let before = checkpointed();
+            let mut bench = server.command("pgbench");
             bench.args(["-nl", "-M", "prepared", "-f", "upsert.sql", "-t", &CHANGES.to_string(), &server.url()]);
             assert!(bench.output().unwrap().status.success());
             let mut files = fs::read_dir(server.path("")).unwrap().map(|file| file.unwrap().path());

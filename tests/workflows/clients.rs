@@ -88,9 +88,11 @@ impl Asks {
         let begun = Arc::new(AtomicUsize::new(0));
         let next = begun.clone();
         let client = move || {
-            let (shared, next) = (shared.clone(), next.clone());
+            let shared = shared.clone();
+            let next = next.clone();
             async move {
-                let (mut replies, (hosts, request)) = (Vec::new(), &*shared);
+                let mut replies = Vec::new();
+                let (hosts, request) = &*shared;
                 while let Some(index) = Some(next.fetch_add(1, Ordering::Relaxed)).filter(|index| *index < count) {
                     replies.push((index, ask(hosts, index, request(index)).await));
                     if let Some(pause) = pause {
@@ -128,8 +130,10 @@ pub(crate) fn read_all(convention: &Convention, kind: &'static str, count: usize
 }
 
 async fn ask(hosts: &[Host], first_host: usize, Request { name, message, fields, repeat }: Request) -> Value {
-    let (target, began) = (Address::named(name, true), Instant::now());
-    let (fields, wait) = (if fields.is_null() { String::new() } else { fields.to_string() }, Duration::from_secs(10));
+    let target = Address::named(name, true);
+    let began = Instant::now();
+    let fields = if fields.is_null() { String::new() } else { fields.to_string() };
+    let wait = Duration::from_secs(10);
     for host in hosts.iter().cycle().skip(first_host % hosts.len()) {
         let Some(admin) = host.connect().await else {
             assert!(began.elapsed() < PATIENCE, "no agent is reachable");

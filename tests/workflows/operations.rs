@@ -73,7 +73,8 @@ fn a_delivery_waits_for_a_missing_type_and_is_returned_if_its_message_has_change
 fn reminders_and_keys_survive_a_deployment_an_export_and_a_restore() {
     let mut convention = start(1, &[]);
     let agent = &convention.agents[0];
-    let (backup, export) = (agent.data.with_extension("backup"), agent.data.with_extension("jsonl"));
+    let backup = agent.data.with_extension("backup");
+    let export = agent.data.with_extension("jsonl");
     let keyed = ["ask", "probe.payer/a", "Transfer", TRANSFER, "--idempotency-key", "k"];
     agent.json(&keyed);
     set_alarm(agent, "later", unix_millis() + 3_600_000);

@@ -33,7 +33,8 @@ impl Payments {
         let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build().expect("a runtime");
         let listener = runtime.block_on(TcpListener::bind("127.0.0.1:0")).expect("a free port");
         let state = Arc::new(Mutex::new(State { slowest_ms, failing_percent, ..State::default() }));
-        let (address, shared) = (listener.local_addr().expect("an address").to_string(), state.clone());
+        let address = listener.local_addr().expect("an address").to_string();
+        let shared = state.clone();
         runtime.spawn(async move {
             while let Ok((socket, _)) = listener.accept().await {
                 tokio::spawn(serve(socket, shared.clone()));
@@ -49,7 +50,8 @@ impl Payments {
 
 async fn serve(socket: TcpStream, state: Arc<Mutex<State>>) {
     let (reader, mut writer) = socket.into_split();
-    let ((respond, mut responses), mut reader) = (tokio::sync::mpsc::channel::<String>(1024), BufReader::new(reader));
+    let (respond, mut responses) = tokio::sync::mpsc::channel::<String>(1024);
+    let mut reader = BufReader::new(reader);
     tokio::spawn(async move {
         let mut batch = Vec::new();
         while responses.recv_many(&mut batch, 1024).await > 0 {
@@ -60,7 +62,8 @@ async fn serve(socket: TcpStream, state: Arc<Mutex<State>>) {
     // A killed worker may leave half a line.
     while reader.read_line(&mut line).await.is_ok() && line.pop() == Some('\n') {
         let (id, order) = line.split_once(' ').expect("a call");
-        let (mut state, respond) = (state.lock().expect("no panic"), respond.clone());
+        let mut state = state.lock().expect("no panic");
+        let respond = respond.clone();
         state.ids.entry(order.to_owned()).or_default().insert(id.to_owned());
         state.calls += 1;
         let mut random = Random::new(state.calls);

@@ -138,7 +138,8 @@ fn counter_rate(convention: &Convention) -> f64 {
 #[test]
 #[ignore = "a measurement: .ci/long workflows"]
 fn transfers_beside_a_plain_durable_counter() {
-    let (convention, mut deposits) = (start(3, &[]), 0);
+    let convention = start(3, &[]);
+    let mut deposits = 0;
     for round in 1..=3 {
         let counter = counter_rate(&convention);
         read_all(&convention, "probe.payer", ACTORS, "Totals");
@@ -183,7 +184,8 @@ fn status_requests_beside_ten_thousand_waiting_tasks() {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let admin = runtime.block_on(odeon::client::Admin::connect(&convention.agents[0].data.join("agent.sock"))).unwrap();
     let latency = |index: usize| {
-        let (order, began) = (odeon::Address::named(format!("{ORDER}/{}", index % ORDERS), true), Instant::now());
+        let order = odeon::Address::named(format!("{ORDER}/{}", index % ORDERS), true);
+        let began = Instant::now();
         runtime.block_on(admin.ask_json(&order, "Outcomes", "", Duration::from_secs(10))).unwrap();
         began.elapsed()
     };

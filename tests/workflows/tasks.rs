@@ -14,7 +14,8 @@ use std::time::{Duration, Instant};
 pub(super) const ORDER: &str = "probe.order";
 
 pub(crate) fn deploy_orders(agent: &Agent, payments: &Payments, version: &str, options: &[&str]) -> Ran {
-    let (probe, address) = (executable("probe"), format!("PROBE_PAYMENTS={}", payments.address));
+    let probe = executable("probe");
+    let address = format!("PROBE_PAYMENTS={}", payments.address);
     agent.odeon(&[&["deploy", "orders", text(&probe), "--env", &address], options, &["--", "orders", version]].concat())
 }
 
@@ -74,8 +75,10 @@ fn a_failed_first_message_leaves_only_its_key_in_the_built_in_store() {
 }
 
 pub(crate) fn orders_pay_once(orders: usize, kills: usize, agent_args: &[&str]) {
-    let (payments, began) = (Payments::start(2000, 20), Instant::now());
-    let (mut convention, part) = (start_orders(3, &payments, agent_args), orders.div_ceil(kills + 1));
+    let payments = Payments::start(2000, 20);
+    let began = Instant::now();
+    let mut convention = start_orders(3, &payments, agent_args);
+    let part = orders.div_ceil(kills + 1);
     says(&convention.agents[0].odeon(&["ask", "probe.order/undone", "PayAndFail"]), false, "the order is invalid");
     for (round, first) in (0..orders).step_by(part).enumerate() {
         let asks = Asks::begin(&convention, part.min(orders - first), move |index| pay(first + index, 0));
@@ -89,7 +92,8 @@ pub(crate) fn orders_pay_once(orders: usize, kills: usize, agent_args: &[&str]) 
     }
     payments.state().failing_percent = 0;
     until_no_task_is_left(&convention.agents[0]);
-    let (outcomes, state) = (read_all(&convention, ORDER, orders, "Outcomes"), payments.state());
+    let outcomes = read_all(&convention, ORDER, orders, "Outcomes");
+    let state = payments.state();
     assert_eq!(state.ids.len(), orders, "only committed orders make calls");
     for (key, outcomes) in outcomes.iter().enumerate() {
         let ids = &state.ids[&format!("{ORDER}/{key}")];

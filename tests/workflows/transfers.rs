@@ -51,7 +51,8 @@ pub(crate) fn until_received(
 }
 
 pub(crate) fn under_faults(Size { accounts, transfers, kills }: Size, agent_args: &[&str]) {
-    let (mut convention, began) = (start(3, agent_args), Instant::now());
+    let mut convention = start(3, agent_args);
+    let began = Instant::now();
     // One part of the transfers runs during each fault, and one during the deployment.
     let part = transfers.div_ceil(kills + 1);
     for (round, first) in (0..transfers).step_by(part).enumerate() {

@@ -152,7 +152,8 @@ impl Facts {
     /// Sets the nodes whose sheets are kept. The sheets of other nodes are dropped and no longer accepted.
     pub fn set_members(&mut self, members: impl IntoIterator<Item = NodeId>) {
         self.known = members.into_iter().collect();
-        let (me, known) = (self.me, &self.known);
+        let me = self.me;
+        let known = &self.known;
         self.sheets.retain(|node, _| *node == me || known.contains(node));
     }
 
@@ -207,10 +208,15 @@ impl Facts {
 
     /// Copies a node's facts into its view. Returns whether any are known for that incarnation.
     pub fn fill(&self, host: &mut HostView) -> bool {
-        (host.capabilities, host.types) = (Map::new(), BTreeSet::new());
-        (host.load, host.load_version) = (Load::default(), 0);
-        (host.draining, host.hears_dead_letters, host.is_disk_full) = (false, false, false);
-        (host.unreached, host.is_unsteady) = (BTreeSet::new(), false);
+        host.capabilities = Map::new();
+        host.types = BTreeSet::new();
+        host.load = Load::default();
+        host.load_version = 0;
+        host.draining = false;
+        host.hears_dead_letters = false;
+        host.is_disk_full = false;
+        host.unreached = BTreeSet::new();
+        host.is_unsteady = false;
         let Some(sheet) = self.sheets.get(&host.node).filter(|sheet| sheet.boot == host.boot) else { return false };
         for (key, entry) in &sheet.entries {
             match (key, &entry.fact) {

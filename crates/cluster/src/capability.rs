@@ -54,7 +54,8 @@ pub fn parse(text: &str) -> Result<(String, Value), CapabilityError> {
     if is_mistyped(value.trim()) {
         return Err(CapabilityError::Mistyped { key: key.trim().to_owned(), value: value.trim().to_owned() });
     }
-    let (key, Ok(value)) = (key.trim(), value.trim().parse());
+    let key = key.trim();
+    let Ok(value) = value.trim().parse();
     check(key, &value)?;
     Ok((key.to_owned(), value))
 }

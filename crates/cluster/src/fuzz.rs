@@ -82,7 +82,8 @@ fn facts(bytes: &[u8]) {
         facts.set_members((1..=4).map(NodeId));
         facts
     };
-    let (mut one, mut two) = (host(1), host(2));
+    let mut one = host(1);
+    let mut two = host(2);
     one.take(delta);
     two.take(one.answer(&two.digest()));
     let view = |facts: &Facts, node: u64, boot: Boot| {
@@ -97,7 +98,9 @@ fn facts(bytes: &[u8]) {
 /// Decodes a member's commands, a voter's deltas, and the version from which a follower requests more.
 fn directory(bytes: &[u8]) {
     let Ok((commands, steps, after)) = decode::<(Vec<Command>, Vec<Delta>, u64)>(bytes) else { return };
-    let (mut leader, mut follower, mut feed) = (Directory::default(), Directory::default(), Feed::default());
+    let mut leader = Directory::default();
+    let mut follower = Directory::default();
+    let mut feed = Feed::default();
     for command in &commands {
         let applied = leader.apply(command);
         again::<odeon_protocol::directory::Answer>(&encode(&applied.answer));

@@ -68,7 +68,8 @@ impl Estimate {
 impl Shedder {
     /// Records that an ask has expired in the mailbox.
     pub const fn expired(&mut self, now: Time) {
-        (self.last_missed, self.running) = (now, None);
+        self.last_missed = now;
+        self.running = None;
     }
 
     /// Records that the actor begins to handle a message of this type.
@@ -131,14 +132,17 @@ mod tests {
 
     /// Returns the work that succeeded in milliseconds, and the numbers of refusals and of timeouts. Without types, it does not shed.
     fn run(asks: &[Ask], types: Option<Types>) -> (u64, u64, u64) {
-        let (mut now, mut shedder, mut counts) = (0, None::<Shedder>, (0, 0, 0));
+        let mut now = 0;
+        let mut shedder = None::<Shedder>;
+        let mut counts = (0, 0, 0);
         let time = |millis| Time::ZERO + Duration::from_millis(millis);
         for (index, &(arrival, takes, timeout)) in asks.iter().enumerate() {
             shedder.take_if(|shedder| !shedder.ready(time(now)));
             now = now.max(arrival);
             let left = |(arrival, _, timeout): Ask| time(arrival + timeout).since(time(now));
             let behind = asks[index + 1..].partition_point(|ask| ask.0 <= now);
-            let (remaining, newest_remaining) = (left(asks[index]), left(asks[index + behind]));
+            let remaining = left(asks[index]);
+            let newest_remaining = left(asks[index + behind]);
             let front =
                 Front { message: types.map_or(0, |of| of(takes)), remaining, behind, newest_remaining, commit: None };
             let is_refused = remaining.is_zero() || shedder.as_mut().is_some_and(|it| it.refuses(front, time(now)));
@@ -171,7 +175,8 @@ mod tests {
 
     #[test]
     fn one_long_pause_does_not_keep_a_message_refused() {
-        let (mut shedder, second) = (Shedder::default(), Duration::from_secs(1));
+        let mut shedder = Shedder::default();
+        let second = Duration::from_secs(1);
         shedder.begin(1, Time::ZERO);
         shedder.ready(Time::ZERO + 20 * second);
         let front = Front { message: 1, remaining: second, behind: 5, newest_remaining: second, commit: None };

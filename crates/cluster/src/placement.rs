@@ -154,7 +154,8 @@ pub fn spread<'h>(
     random: u64,
 ) -> Vec<Option<&'h HostView>> {
     // There may be a hundred thousand actors of a type that no host can run.
-    let (mut nowhere, mut places) = (BTreeSet::new(), Vec::with_capacity(wanted.len()));
+    let mut nowhere = BTreeSet::new();
+    let mut places = Vec::with_capacity(wanted.len());
     for (index, one) in wanted.iter().enumerate() {
         let kind = (one.type_name, one.requires.text(), one.on);
         let seek = || best(one, hosts, recent, mix(random.wrapping_add(index as u64)));
@@ -188,7 +189,8 @@ fn less_loaded<'h>(fitting: &[&'h HostView], score: &impl Fn(&HostView) -> u64, 
     }
     // The second host is drawn from the remaining ones, so the two always differ.
     let second = (first + 1 + mix(random.wrapping_add(1)) % (count - 1)) % count;
-    let (one, two) = (fitting[first as usize], fitting[second as usize]);
+    let one = fitting[first as usize];
+    let two = fitting[second as usize];
     std::cmp::min_by_key(one, two, |host| (score(host), host.node))
 }
 
@@ -344,8 +346,10 @@ mod tests {
 
     #[test]
     fn unplaceable_actors_do_not_block_the_rest_of_a_batch() {
-        let (anywhere, gpu): (_, Requirement) = (Requirement::anywhere(), "gpu >= 1".parse().unwrap());
-        let (hosts, refused) = ([host(1, 0, &[]), host(2, 0, &[])], [NodeId(1), NodeId(2)].into());
+        let anywhere = Requirement::anywhere();
+        let gpu: Requirement = "gpu >= 1".parse().unwrap();
+        let hosts = [host(1, 0, &[]), host(2, 0, &[])];
+        let refused = [NodeId(1), NodeId(2)].into();
         let wanted = [
             PlacementQuery::new("poll.cast", &gpu),
             PlacementQuery { not: &refused, ..PlacementQuery::new("poll.cast", &anywhere) },
@@ -386,7 +390,8 @@ mod tests {
         let anywhere = Requirement::anywhere();
         let wanted = PlacementQuery { own: Some(NodeId(1)), ..PlacementQuery::new("poll.cast", &anywhere) };
         let mut hosts = [host(1, 100, &[]), host(2, 0, &[])];
-        (hosts[0].load.waiting, hosts[1].load.waiting) = (8, 4);
+        hosts[0].load.waiting = 8;
+        hosts[1].load.waiting = 4;
         assert_eq!(chosen(&wanted, &hosts, 0), 1);
         hosts[0].load.waiting = 9;
         assert_eq!(chosen(&wanted, &hosts, 0), 2);

@@ -22,7 +22,8 @@ impl RateLimit {
     /// Tries to admit an event. On success, returns how many events were rejected since the last admitted one.
     pub fn pass(&mut self, now: Time) -> Option<u64> {
         if now.since(self.since) >= Duration::from_secs(1) {
-            (self.since, self.passed) = (now, 0);
+            self.since = now;
+            self.passed = 0;
         }
         if self.passed == self.max {
             self.missed += 1;

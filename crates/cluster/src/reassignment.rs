@@ -99,7 +99,8 @@ mod tests {
 
     #[test]
     fn the_next_name_is_assigned_when_an_actor_has_started_or_another_host_is_up() {
-        let (mut directory, mut names) = (with_unplaced(3 * STARTS_PER_HOST), Reassignment::default());
+        let mut directory = with_unplaced(3 * STARTS_PER_HOST);
+        let mut names = Reassignment::default();
         let first = assign_next(&mut names, &directory, 1, second(0));
         assert_eq!(first.len(), STARTS_PER_HOST);
         let name = first[0].name.clone();
@@ -112,14 +113,16 @@ mod tests {
 
     #[test]
     fn starts_that_hang_do_not_block_the_other_names() {
-        let (directory, mut names) = (with_unplaced(STARTS_PER_HOST + 7), Reassignment::default());
+        let directory = with_unplaced(STARTS_PER_HOST + 7);
+        let mut names = Reassignment::default();
         let counts = [0, 2, 3, 3].map(|now| assign_next(&mut names, &directory, 1, second(now)).len());
         assert_eq!(counts, [STARTS_PER_HOST, 0, 7, STARTS_PER_HOST - 7]);
     }
 
     #[test]
     fn names_without_a_suitable_host_take_no_room() {
-        let (directory, mut names) = (with_unplaced(STARTS_PER_HOST + 7), Reassignment::default());
+        let directory = with_unplaced(STARTS_PER_HOST + 7);
+        let mut names = Reassignment::default();
         names.refresh(&directory, second(0));
         assert_eq!([(); 3].map(|()| names.take_next(&directory, 1).len()), [STARTS_PER_HOST, 7, 0]);
         assert!(!names.is_busy());
@@ -127,7 +130,8 @@ mod tests {
 
     #[test]
     fn a_name_that_a_message_has_started_meanwhile_is_skipped() {
-        let (mut directory, mut names) = (with_unplaced(2), Reassignment::default());
+        let mut directory = with_unplaced(2);
+        let mut names = Reassignment::default();
         names.refresh(&directory, second(0));
         directory.apply(&claim(1, "a/0", 3, 0));
         let records = names.take_next(&directory, 1);
@@ -136,7 +140,8 @@ mod tests {
 
     #[test]
     fn a_refused_name_is_assigned_again_at_once() {
-        let (directory, mut names) = (with_unplaced(2), Reassignment::default());
+        let directory = with_unplaced(2);
+        let mut names = Reassignment::default();
         assign_next(&mut names, &directory, 1, second(0));
         names.withdraw("a/1");
         assert_eq!(assign_next(&mut names, &directory, 1, second(0)).len(), 1);

@@ -50,7 +50,9 @@ impl WriteTimes {
     /// Records that it has ended.
     pub fn end(&mut self, now: Time) {
         self.recent.rotate_right(1);
-        (self.recent[0], self.last_ended, self.writing_since) = (self.pending(now), now, None);
+        self.recent[0] = self.pending(now);
+        self.last_ended = now;
+        self.writing_since = None;
     }
 
     fn pending(&self, now: Time) -> Duration {
@@ -95,7 +97,8 @@ pub struct DiskPacing {
 impl DiskPacing {
     /// Records a pulse of the current leader.
     pub fn pulse_arrived(&mut self, now: Time) {
-        (self.behind, self.is_overtaken) = (None, false);
+        self.behind = None;
+        self.is_overtaken = false;
         self.holds_until = self.holds_until.max(now + TIMING.election_min + TIMING.election_max);
     }
 

@@ -101,6 +101,7 @@ pub(crate) fn copies(now: &[u64], next: &[u64]) -> StateCopies {
 
 /// The report of an idle, complete replica with ten states.
 pub(crate) fn healthy_report() -> ReplicaReport {
-    let (condition, digest) = (Condition::Complete, Some(1));
+    let condition = Condition::Complete;
+    let digest = Some(1);
     ReplicaReport { number: 1, condition, digest, quiet_ms: 5000, states: 10, ..ReplicaReport::default() }
 }

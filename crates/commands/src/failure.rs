@@ -58,7 +58,8 @@ impl CommandFailure {
 
     /// A refusal by the runtime, with its typed reason.
     pub(crate) fn reason(reason: Reason, text: impl fmt::Display) -> Self {
-        let (code, text) = (code_of(reason), text.to_string());
+        let code = code_of(reason);
+        let text = text.to_string();
         match FailureDetail::of(reason, &text) {
             Some(FailureDetail::NotPermitted) => Self::new(ExitStatus::Refused, text),
             Some(FailureDetail::QuorumUnreachable) => {

@@ -143,7 +143,6 @@ fn only_local() -> CommandFailure {
 }
 
 /// Runs the commands that send requests to the agent.
-#[expect(clippy::too_many_lines, reason = "one arm for each command")]
 async fn talk(client: &AgentClient, mut command: Command, json: bool) -> CommandOutcome {
     for name in command.actor_names() {
         client.use_stored_name(name).await;

@@ -32,12 +32,14 @@ impl Logs {
 
     /// Prints the lines that are appended to `file`, until this process exits.
     pub(crate) fn follow(&self, host: &str, file: PathBuf) {
-        let (Self { all, hides_routine }, host) = (self.clone(), host.to_owned());
+        let Self { all, hides_routine } = self.clone();
+        let host = host.to_owned();
         tokio::spawn(boxed(async move {
             let Ok(file) = File::open(&file) else {
                 return output::note(format!("{host} | cannot open the log {}", file.display()));
             };
-            let (mut file, mut line) = (BufReader::new(file), String::new());
+            let mut file = BufReader::new(file);
+            let mut line = String::new();
             loop {
                 match file.read_line(&mut line) {
                     // The rest of a line may still be written.

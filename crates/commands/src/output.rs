@@ -126,7 +126,8 @@ pub(crate) fn millis(millis: f64) -> String {
 /// Formats milliseconds since 1970 as in RFC 3339.
 pub(crate) fn utc(millis: u64) -> String {
     let Ok(at) = time::OffsetDateTime::from_unix_timestamp((millis / 1000) as i64) else { return millis.to_string() };
-    let (month, (hour, minute, second)) = (u8::from(at.month()), at.to_hms());
+    let month = u8::from(at.month());
+    let (hour, minute, second) = at.to_hms();
     format!("{}-{month:02}-{:02}T{hour:02}:{minute:02}:{second:02}.{:03}Z", at.year(), at.day(), millis % 1000)
 }
 

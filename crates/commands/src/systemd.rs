@@ -71,7 +71,8 @@ mod tests {
             (path.clone(), SocketAddr::from_pathname(&path)),
             (format!("@{path}"), SocketAddr::from_abstract_name(&path)),
         ] {
-            let (manager, mut received) = (UnixDatagram::bind_addr(&address.unwrap()).unwrap(), [0; 8]);
+            let manager = UnixDatagram::bind_addr(&address.unwrap()).unwrap();
+            let mut received = [0; 8];
             manager.set_nonblocking(true).unwrap();
             send(variable.as_ref(), "READY=1\n").unwrap();
             manager.recv(&mut received).unwrap();

@@ -115,7 +115,8 @@ impl ConventionHandle {
 
     /// Returns the voters if this agent leads and no change of the voters is in progress.
     pub fn voters_if_leading(&self) -> Option<BTreeSet<NodeId>> {
-        let (leadership, is_elected) = (&self.shared.leadership, self.shared.leading.heard(self.shared.me).is_some());
+        let leadership = &self.shared.leadership;
+        let is_elected = self.shared.leading.heard(self.shared.me).is_some();
         (is_elected && leadership.leads() && leadership.voters_are_settled()).then(|| leadership.voters())
     }
 
@@ -489,7 +490,8 @@ impl ConventionHandle {
     /// Checks that another host can take over from the only voter. The name directory cannot check this, because it learns late that a host
     /// is down.
     fn check_vote_can_move(&self, node: NodeId) -> Result<(), Denied> {
-        let (alone, hosts) = (self.shared.leadership.voters() == [node].into(), self.hosts());
+        let alone = self.shared.leadership.voters() == [node].into();
+        let hosts = self.hosts();
         let could_vote = |host: &HostView| host.role == Role::Voter && host.liveness == Liveness::Up;
         let others = || hosts.iter().filter(|host| host.node != node);
         if !alone || others().next().is_none() || others().any(could_vote) {

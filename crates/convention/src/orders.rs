@@ -47,7 +47,8 @@ impl ConventionHandle {
         let is_report = matches!(order, HostOrder::DeploymentReport);
         let ask = |node, liveness| {
             let within = if is_report && liveness == Liveness::Suspect { SUSPECT_WAIT } else { ANSWER_TIMEOUT };
-            let (convention, order) = (self.clone(), order.clone());
+            let convention = self.clone();
+            let order = order.clone();
             tokio::spawn(boxed(async move { timeout(within, convention.order(node, order)).await }))
         };
         let mut answers = Vec::new();

@@ -58,7 +58,8 @@ pub async fn start_simulated(
     };
     let identity = identity(key, &belonging)?;
     let port = Port::open(&network, config.listen.address, identity, data.boot());
-    let (endpoint, medium) = (Endpoint::simulated(port), Medium::Simulated(disk));
+    let endpoint = Endpoint::simulated(port);
+    let medium = Medium::Simulated(disk);
     let runtimes = [runtime::Handle::current(), runtime::Handle::current()];
     let (shared, proposals) = build(ConventionStart {
         config: config.clone(),
@@ -71,7 +72,8 @@ pub async fn start_simulated(
         runtimes,
     })
     .await?;
-    let (handle, guard) = (ConventionHandle { shared: shared.clone() }, shared.stopped.clone().drop_guard());
+    let handle = ConventionHandle { shared: shared.clone() };
+    let guard = shared.stopped.clone().drop_guard();
     let config = config.clone();
     tokio::spawn(boxed(async move {
         tasks::run(shared, config, proposals).await;

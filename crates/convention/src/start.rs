@@ -329,7 +329,8 @@ pub(super) async fn build(
 ) -> Result<(Arc<ConventionCore>, mpsc::Receiver<Proposal>), ConventionStartError> {
     let ConventionStart { config, data, belonging, endpoint, recovery, medium, states, runtimes } = start;
     let router = runtimes[0].clone();
-    let (identity, boot) = (endpoint.identity().clone(), data.boot());
+    let identity = endpoint.identity().clone();
+    let boot = data.boot();
     let me = identity.node();
     let listens_on = endpoint.local_address().map_err(|error| other(&error))?;
     let peers = PeerConnections::new(endpoint.clone(), boot, listens_on, runtimes, recovery.clone());

@@ -50,7 +50,8 @@ const GOSSIP_WAIT: Duration = Duration::from_secs(3);
 pub(crate) async fn run(shared: Arc<ConventionCore>, config: ConventionConfig, queue: mpsc::Receiver<Proposal>) {
     let mut tasks = JoinSet::new();
     tasks.spawn(boxed(proposals::run(shared.clone(), queue)));
-    let (join_addresses, renews) = (config.join.clone(), config.join.clone());
+    let join_addresses = config.join.clone();
+    let renews = config.join.clone();
     tasks.spawn(keep_up("follow", &shared, follow::follow));
     tasks.spawn(keep_up("find_leader", &shared, move |shared| find_leader::run(shared, join_addresses.clone())));
     tasks.spawn(keep_up("gossip", &shared, gossip::run));
@@ -278,7 +279,8 @@ async fn await_promotion(shared: &ConventionCore) {
             Liveness::Suspect | Liveness::Down => false,
         };
         let could_vote = |host: &HostView| host.role == Role::Voter && is_there(host);
-        let (hosts, voters) = (status::hosts(shared), shared.leadership.voters());
+        let hosts = status::hosts(shared);
+        let voters = shared.leadership.voters();
         let candidates = hosts.iter().filter(|host| could_vote(host)).count();
         // Until this agent has the log, it knows the voters only from reports. These may still list the host that it replaces.
         let remaining = hosts.iter().filter(|host| voters.contains(&host.node)).count();
@@ -316,7 +318,8 @@ async fn found(shared: &ConventionCore) -> Result<(), String> {
     // From now on, the name directory holds the CA key.
     let change = |kept: &mut Option<Belonging>| {
         if let Some(kept) = kept {
-            (kept.authority, kept.raft) = (None, true);
+            kept.authority = None;
+            kept.raft = true;
         }
     };
     shared.data.update(change).map_err(|error| error.to_string())
@@ -375,7 +378,8 @@ async fn save_peers(shared: &Arc<ConventionCore>) {
     }
     let change = move |kept: &mut Option<Belonging>| {
         if let Some(kept) = kept {
-            (kept.peers, kept.raft) = (peers, raft);
+            kept.peers = peers;
+            kept.raft = raft;
         }
     };
     let data = shared.clone();

@@ -18,7 +18,8 @@ use syn::{
 
 pub(crate) fn expand(attribute: TokenStream, item: TokenStream) -> TokenStream {
     let mut errors = Errors::default();
-    let (mut opaque, mut was) = (None, Vec::new());
+    let mut opaque = None;
+    let mut was = Vec::new();
     let parsed = syn::meta::parser(|meta| {
         match &meta.path {
             word if word.is_ident("opaque") => opaque = Some(value::<LitStr>(&meta)?),
@@ -82,8 +83,8 @@ pub(crate) fn derive(
     }
     let name = input.ident.clone();
     let generic = !input.generics.params.is_empty();
-    let (has_default, is_transparent) =
-        (serde_rules::has(&input.attrs, "default"), serde_rules::has(&input.attrs, "transparent"));
+    let has_default = serde_rules::has(&input.attrs, "default");
+    let is_transparent = serde_rules::has(&input.attrs, "transparent");
     let mut shape = Shape {
         owner: &name,
         has_default,
@@ -101,7 +102,8 @@ pub(crate) fn derive(
     let deserialize = shape.former.implement(&input).filter(|_| derives.contains(&"Deserialize"));
     derives.retain(|name| deserialize.is_none() || *name != "Deserialize");
     let derives = derives.iter().map(|name| format_ident!("{name}"));
-    let (bounds, skipped) = (shape.bounds, shape.skipped.into_items());
+    let bounds = shape.bounds;
+    let skipped = shape.skipped.into_items();
     if let Some(label) = opaque {
         let name = was.first().map_or_else(|| name.unraw().to_string(), LitStr::value);
         let name = name.rsplit('.').next();
@@ -161,7 +163,8 @@ impl Described {
             quote! { #(#conditions)* let owes = owes | #owes; }
         });
         let shapes = parts.iter().map(|Part { conditions, names, is_named, described, default, note, .. }| {
-            let (name, shape) = (&names[0], &described.shape);
+            let name = &names[0];
+            let shape = &described.shape;
             let default = default.as_ref().map(|default| quote! { #(#conditions)* shape.default_of_next(#default); });
             let note = note.as_ref().map(|note| quote! { #(#conditions)* #note });
             match is_named {
@@ -223,7 +226,8 @@ impl Part {
                 own.json_aliases(siblings).iter().map(|name| -> Attribute { parse_quote!(#[serde(alias = #name)]) }),
             );
         }
-        let (name, names) = (own.oldest().to_owned(), own.in_shape(siblings));
+        let name = own.oldest().to_owned();
+        let names = own.in_shape(siblings);
         let conditions = attributes.iter().filter(|attribute| attribute.path().is_ident("cfg")).cloned().collect();
         Self { conditions, name, names, is_named, described, default: None, note: None }
     }
@@ -258,7 +262,8 @@ impl Shape<'_> {
     }
 
     fn variants(&mut self, data: &mut DataEnum) -> Described {
-        let (mut parts, mut names) = (Vec::new(), Vec::new());
+        let mut parts = Vec::new();
+        let mut names = Vec::new();
         for variant in &mut data.variants {
             let FieldOptions { opaque, was, was_opaque, skip } = take_field_options(&mut variant.attrs, self.errors);
             if let Some(label) = opaque.or(was_opaque) {
@@ -281,7 +286,9 @@ impl Shape<'_> {
 
     fn fields(&mut self, kind: &str, fields: &mut Fields, rename_all: Option<&str>) -> Described {
         let is_named = matches!(fields, Fields::Named(_));
-        let (mut parts, mut names, mut options) = (Vec::new(), Vec::new(), Vec::new());
+        let mut parts = Vec::new();
+        let mut names = Vec::new();
+        let mut options = Vec::new();
         for (at, field) in fields.iter_mut().enumerate() {
             let taken = take_field_options(&mut field.attrs, self.errors);
             let name = field.ident.as_ref().map_or_else(|| at.to_string(), |name| name.unraw().to_string());
@@ -305,7 +312,8 @@ impl Shape<'_> {
                 self.skipped.look_into(field);
             }
             if let Some(label) = was_opaque {
-                let (former, shape) = (opaque_field(&label), &described.shape);
+                let former = opaque_field(&label);
+                let shape = &described.shape;
                 described.shape = quote!(shape.was_opaque(#former, |shape| { #shape }););
             }
             if is_named {
@@ -329,7 +337,8 @@ impl Shape<'_> {
     }
 
     fn default_of(&self, field: &Field) -> Option<TokenStream> {
-        let (ty, has) = (&field.ty, |word| serde_rules::has(&field.attrs, word));
+        let ty = &field.ty;
+        let has = |word| serde_rules::has(&field.attrs, word);
         if self.has_default || has("default") {
             return Some(quote!(::odeon::hidden::FieldDefault::Declared));
         }
@@ -373,7 +382,8 @@ impl Shape<'_> {
         if self.generic || conditional || serde_rules::has(&field.attrs, "bound") {
             return;
         }
-        let (ty, span) = (&field.ty, field.ty.span());
+        let ty = &field.ty;
+        let span = field.ty.span();
         let text = LitStr::new(&quote!(#ty: ::odeon::Schema).to_string(), span);
         let Ok(bound) = text.parse::<WherePredicate>() else { return };
         field.attrs.push(parse_quote!(#[serde(bound = #text)]));

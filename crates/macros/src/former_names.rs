@@ -26,7 +26,8 @@ impl FormerNames {
     }
 
     pub(crate) fn end_variant(&mut self, name: &str, attributes: &[Attribute]) {
-        let (fields, aliases) = (std::mem::take(&mut self.fields), serde_rules::texts_of(attributes, "alias"));
+        let fields = std::mem::take(&mut self.fields);
+        let aliases = serde_rules::texts_of(attributes, "alias");
         if !fields.is_empty() {
             self.variants.push(quote! {
                 ::odeon::hidden::RenamedFields { variant: &[#name, #(#aliases),*], fields: &[#(#fields),*] }
@@ -41,7 +42,9 @@ impl FormerNames {
         if self.variants.is_empty() || ["from", "try_from", "transparent", "remote"].into_iter().any(has) {
             return None;
         }
-        let (name, text, renamed) = (&input.ident, input.ident.unraw().to_string(), self.variants);
+        let name = &input.ident;
+        let text = input.ident.unraw().to_string();
+        let renamed = self.variants;
         let (_, arguments, _) = input.generics.split_for_impl();
         let mut copy = DeriveInput { ident: format_ident!("__Derived"), ..input.clone() };
         let mut has_own_bounds = false;
@@ -63,7 +66,8 @@ impl FormerNames {
             .for_each(|parameter| parameter.bounds.push(parse_quote!(::odeon::hidden::serde::Deserialize<'de>)));
         generics.params.insert(0, parse_quote!('de));
         let (parameters, _, bounds) = generics.split_for_impl();
-        let (copy, remote) = (replace_self(copy.into_token_stream(), &quote!(#name #arguments)), name.to_string());
+        let copy = replace_self(copy.into_token_stream(), &quote!(#name #arguments));
+        let remote = name.to_string();
         let rename = (!has("rename")).then(|| quote!(rename = #text));
         Some(quote! {
             const _: () = {

@@ -23,14 +23,17 @@ impl SkippedFields {
     /// Leaves a field out. Deserializing the struct gives the field its default.
     pub(crate) fn skip(&mut self, field: &mut Field) {
         field.attrs.push(parse_quote!(#[serde(skip)]));
-        let (conditions, name) = (conditions(field), &field.ident);
+        let conditions = conditions(field);
+        let name = &field.ident;
         self.skips.extend(quote! { #conditions let skips = skips | true; });
         self.swaps.extend(quote! { #conditions ::core::mem::swap(&mut self.#name, &mut other.#name); });
     }
 
     /// Includes the skipped fields and the tables of a field's own type.
     pub(crate) fn look_into(&mut self, field: &Field) {
-        let (conditions, name, ty) = (conditions(field), &field.ident, &field.ty);
+        let conditions = conditions(field);
+        let name = &field.ident;
+        let ty = &field.ty;
         let schema = quote_spanned!(ty.span()=> <#ty as ::odeon::Schema>);
         self.skips.extend(quote! { #conditions let skips = skips | #schema::SKIPS; });
         self.swaps.extend(quote! { #conditions #schema::swap_skipped(&mut self.#name, &mut other.#name); });

@@ -147,7 +147,8 @@ impl Agent {
         spawn: crate::workers::SpawnSimulated,
     ) -> Result<Self, StartError> {
         let convention = odeon_convention::start_simulated(&config.convention(), simulated).await?;
-        let (spawner, interpreters) = (Spawner::Simulated(spawn), Interpreters::default());
+        let spawner = Spawner::Simulated(spawn);
+        let interpreters = Interpreters::default();
         let machine = AgentMachine { spawner, cores: 2, interpreters, has_files: false, http: None };
         Self::assemble(config, RouterThread::current(), convention, machine).await
     }
@@ -169,7 +170,8 @@ impl Agent {
         convention: ConventionHandle,
         machine: AgentMachine,
     ) -> Result<Self, StartError> {
-        let (controller_handle, metrics) = (ControllerHandle::default(), Arc::new(Metrics::default()));
+        let controller_handle = ControllerHandle::default();
+        let metrics = Arc::new(Metrics::default());
         let router = RouterHandle::new(
             &thread,
             (convention.me(), convention.boot()),
@@ -230,7 +232,8 @@ impl Agent {
         };
         let (over, ended) = watch::channel(None);
         let ready = watch_ready(&handle.convention, states.clone(), waits_for.clone(), metrics.clone());
-        let (convention, path) = (handle.convention.clone(), socket.clone());
+        let convention = handle.convention.clone();
+        let path = socket.clone();
         tokio::spawn(boxed(async move {
             let how = finish(controller, convention, &states, path).await;
             drop(thread);
@@ -242,7 +245,8 @@ impl Agent {
 
     /// Waits until the agent has joined the cluster and its workers are registered. Returns `false` if the agent stops first.
     pub async fn ready(&self) -> bool {
-        let (mut ready, mut ended) = (self.ready.clone(), self.ended.clone());
+        let mut ready = self.ready.clone();
+        let mut ended = self.ended.clone();
         tokio::select! {
             is = ready.wait_for(|ready| *ready) => is.is_ok(),
             _ = ended.wait_for(Option::is_some) => false,
@@ -383,7 +387,8 @@ impl LocalInterfaces<'_> {
             open => open,
         };
         let Some(port) = port else { return Ok((path, None)) };
-        let (bound, socket) = (port.address, self.handle.kit.connect());
+        let bound = port.address;
+        let socket = self.handle.kit.connect();
         let parts = http::HttpParts {
             controller: self.handle.controller.clone(),
             convention: self.handle.convention.clone(),
@@ -419,7 +424,8 @@ fn join<'a>(
     thread: &RouterThread,
     config: &'a AgentConfig,
 ) -> BoxFuture<'a, Result<(ConventionHandle, Option<HttpPort>), StartError>> {
-    let (settings, large) = (config.convention(), thread.large().clone());
+    let settings = config.convention();
+    let large = thread.large().clone();
     let started = thread.runtime().spawn(boxed(async move { odeon_convention::start(&settings, large).await }));
     Box::pin(async move {
         let mut port = None;

@@ -23,7 +23,8 @@ pub(crate) async fn accept(kit: Kit, listener: UnixListener) {
     while let Ok(permit) = greeting.clone().acquire_owned().await {
         match listener.accept().await {
             Ok((stream, _)) => {
-                let (kit, id) = (kit.clone(), kit.next_id());
+                let id = kit.next_id();
+                let kit = kit.clone();
                 tokio::spawn(boxed(async move {
                     let _permit = permit;
                     match workers::greet(&kit, id, ProcessGreeting::Client, stream.into()).await {

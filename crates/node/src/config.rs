@@ -145,7 +145,9 @@ impl WorkerCommand {
 }
 
 fn split_words(text: &str) -> Option<Vec<String>> {
-    let (mut words, mut word, mut quote) = (Vec::new(), None::<String>, None);
+    let mut words = Vec::new();
+    let mut word = None::<String>;
+    let mut quote = None;
     let mut characters = text.chars();
     while let Some(character) = characters.next() {
         match (quote, character) {
@@ -411,7 +413,8 @@ mod tests {
         check(|config| config.expect = Some(3), "--secret-file");
         check(|config| (config.expect, config.bootstrap) = (Some(3), true), "--bootstrap");
         for expect in [0, 1, SEEDS_MAX + 1] {
-            let (join, secret_file) = (vec!["a:1".into(), "b:1".into()], Some("secret".into()));
+            let join = vec!["a:1".into(), "b:1".into()];
+            let secret_file = Some("secret".into());
             let config = AgentConfig { expect: Some(expect), join, secret_file, ..config() };
             assert_eq!(config.validate(), Err(ConfigError::Expect(expect)));
         }

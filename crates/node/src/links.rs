@@ -160,7 +160,8 @@ mod tests {
             let header = Header { flow, ..Header::new(kind) };
             Frame::new(header, &[], &vec![0; bytes]).bytes().clone()
         };
-        let (mut all, node) = (BacklogQueues::default(), NodeId(1));
+        let mut all = BacklogQueues::default();
+        let node = NodeId(1);
         let mut push = |frame: Bytes| all.push(way_of(node, &frame), frame);
         let pushed = (1..).take_while(|flow| push(frame(Kind::Tell, *flow, 1 << 20)).is_ok()).count();
         assert_eq!(pushed, HELD_BYTES >> 20);

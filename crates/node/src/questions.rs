@@ -25,7 +25,8 @@ impl WorkerQuestions {
 
     /// Returns the number for a new request, and the receiver of its answer.
     pub(crate) fn open(&self, worker: WorkerId) -> (u64, oneshot::Receiver<ToAgent>) {
-        let ((asker, answer), mut questions) = (oneshot::channel(), self.0.lock());
+        let (asker, answer) = oneshot::channel();
+        let mut questions = self.0.lock();
         questions.open.retain(|_, asker| !asker.is_closed());
         questions.next += 1;
         let request = questions.next;

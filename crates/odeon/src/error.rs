@@ -367,7 +367,8 @@ impl fmt::Display for Error {
             Self::NotFound => f.write_str(self.words().1),
             Self::Other(error) => fmt::Display::fmt(error, f),
             _ => {
-                let (what, text) = (self.words().1, self.text());
+                let what = self.words().1;
+                let text = self.text();
                 if text.is_empty() { f.write_str(what) } else { write!(f, "{what}: {text}") }
             }
         }

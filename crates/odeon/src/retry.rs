@@ -100,7 +100,8 @@ pub(crate) async fn repeat<M: Message>(
     let system = to.system().ok_or_else(|| *unbound(to))?;
     let mut attempts = Attempts::new(timeout.unwrap_or(ASK_WAIT), key.is_some(), by.table().idempotent, clock::fine());
     loop {
-        let (began, timeout) = (clock::fine(), attempts.remaining(clock::fine()));
+        let began = clock::fine();
+        let timeout = attempts.remaining(clock::fine());
         let outcome = match &key {
             Some(key) => ask_keyed::<M>(system, (to, key), sent.clone(), timeout).await,
             None => {
@@ -219,16 +220,19 @@ mod tests {
 
     /// Returns for how long an ask is repeated if its first attempt fails with one error and the others with another.
     fn repeated_for(mut attempts: Attempts, first: &Error, later: &Error) -> (u64, bool) {
-        let (mut now, mut error) = (0, first);
+        let mut now = 0;
+        let mut error = first;
         while let Some(delay) = attempts.failed(error, now, now) {
-            (now, error) = (now + clock::nanos(delay), later);
+            now += clock::nanos(delay);
+            error = later;
         }
         (Duration::from_nanos(now).as_secs_f64().round() as u64, attempts.final_error(error.clone()).may_have_run())
     }
 
     #[test]
     fn an_ask_is_repeated_only_while_that_is_useful_and_safe() {
-        let (full, failed) = (Error::Full(String::new()), Error::Handler(String::new()));
+        let full = Error::Full(String::new());
+        let failed = Error::Handler(String::new());
         let lost = Error::from_wire(Reason::WorkerLost, "", true);
         for (has_key, is_idempotent, first, expected) in [
             (false, false, &full, (100, false)),

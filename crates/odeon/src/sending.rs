@@ -256,7 +256,8 @@ impl<A, M: Message> Ask<A, M> {
         if self.to.waits_for(&facts) {
             return Err(cycle(system, facts, &self.to));
         }
-        let (deadline, is_from_handler) = (facts.deadline, facts.asker.some().is_some());
+        let deadline = facts.deadline;
+        let is_from_handler = facts.asker.some().is_some();
         let slot = self.slot.insert(SlotOf::<M>::new(
             facts,
             system.restless() && !Value::is::<M::Reply>(),
@@ -264,7 +265,8 @@ impl<A, M: Message> Ask<A, M> {
         ));
         let handle = ReplyHandle::new(slot.clone());
         if let Some((mut mailbox, sender)) = self.to.open_mailbox(self.by.table()) {
-            let (vacant, origin) = (mailbox.vacant(), MessageOrigin::of(sender, false));
+            let vacant = mailbox.vacant();
+            let origin = MessageOrigin::of(sender, false);
             vacant.fill(MailboxEntry::Message(self.by.envelope(take_unsent(&mut self.message), handle, origin)));
             mailbox.deliver();
         } else {

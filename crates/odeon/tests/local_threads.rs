@@ -131,7 +131,8 @@ impl Dawdler {
 }
 
 fn block_until_noticed(system: &System) {
-    let (before, deadline) = (system.stats().blocking, Instant::now() + Duration::from_secs(30));
+    let before = system.stats().blocking;
+    let deadline = Instant::now() + Duration::from_secs(30);
     while system.stats().blocking == before {
         assert!(Instant::now() < deadline, "the monitor did not notice the blocked thread");
         std::thread::sleep(Duration::from_millis(5));

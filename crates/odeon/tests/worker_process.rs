@@ -322,7 +322,8 @@ async fn it_minds_sigterm_and_leaves_ctrl_c_to_the_agent() {
 fn alone_it_says_so_and_stops_on_ctrl_c() {
     let mut worker = Worker(command().spawn().unwrap());
     let mut stderr = worker.0.stderr.take().unwrap();
-    let (mut text, mut bytes) = (String::new(), [0; 512]);
+    let mut text = String::new();
+    let mut bytes = [0; 512];
     while !text.contains("running standalone") {
         let read = stderr.read(&mut bytes).unwrap();
         assert!(read > 0, "{text}");

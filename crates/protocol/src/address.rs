@@ -60,7 +60,9 @@ impl FromStr for Direct {
         let bad = || ParseAddressError::Direct(beginning(text));
         let mut parts = text.split('.');
         let mut next = || parts.next().ok_or_else(bad);
-        let (node, boot, serial) = (next()?, next()?, next()?);
+        let node = next()?;
+        let boot = next()?;
+        let serial = next()?;
         if parts.next().is_some() {
             return Err(bad());
         }

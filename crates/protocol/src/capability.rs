@@ -29,7 +29,8 @@ impl fmt::Display for Value {
         match self {
             Self::Bool(value) => write!(f, "{value}"),
             Self::Micros(micros) => {
-                let (whole, part) = (micros.unsigned_abs() / MICROS as u64, micros.unsigned_abs() % MICROS as u64);
+                let whole = micros.unsigned_abs() / MICROS as u64;
+                let part = micros.unsigned_abs() % MICROS as u64;
                 let sign = if *micros < 0 { "-" } else { "" };
                 if part == 0 {
                     return write!(f, "{sign}{whole}");
@@ -62,7 +63,8 @@ pub fn micros(text: &str) -> Option<i64> {
 /// Parses the quoted string at the start of `text`, and returns it with the remainder. Returns `None` if there is no such string.
 #[must_use]
 pub fn quoted(text: &str) -> Option<(String, &str)> {
-    let (mut inner, mut rest) = (String::new(), text.strip_prefix('"')?);
+    let mut inner = String::new();
+    let mut rest = text.strip_prefix('"')?;
     loop {
         let end = rest.find(['"', '\\'])?;
         inner.push_str(&rest[..end]);

@@ -45,7 +45,8 @@ impl Hasher for CountingHasher {
 
     #[inline]
     fn finish(&self) -> u64 {
-        let (mut together, within) = (self.before.clone(), self.last % NEIGHBOURS);
+        let mut together = self.before.clone();
+        let within = self.last % NEIGHBOURS;
         together.write_u64(self.last / NEIGHBOURS);
         // The low bits select the bucket, and the high bits distinguish a key from its neighbours.
         (together.finish() / NEIGHBOURS * NEIGHBOURS + within) ^ within.rotate_right(NEIGHBOURS.ilog2())

@@ -84,7 +84,8 @@ fn with_one_more(frame: &Frame, known: &[Extension<'_>]) {
 /// The first byte is the size of the pieces in which the remaining bytes arrive.
 fn splitter(bytes: &[u8]) {
     let Some((&size, bytes)) = bytes.split_first() else { return };
-    let (mut splitter, mut taken) = (Splitter::default(), 0);
+    let mut splitter = Splitter::default();
+    let mut taken = 0;
     for piece in bytes.chunks(usize::from(size).max(1)) {
         splitter.buffer().extend_from_slice(piece);
         loop {

@@ -79,7 +79,8 @@ mod tests {
 
     #[test]
     fn percentiles_follow_the_weights_of_merged_samples() {
-        let (mut fast, mut slow) = (Histogram::default(), Histogram::default());
+        let mut fast = Histogram::default();
+        let mut slow = Histogram::default();
         assert_eq!(fast.percentiles(), None);
         fast.add(100_000, 980);
         slow.add(300_000_000, 20);

@@ -13,7 +13,9 @@ pub struct TooDeep(pub usize);
 /// # Errors
 /// Fails if the text has more than `limit` levels.
 pub fn check(text: &str, limit: usize) -> Result<(), TooDeep> {
-    let (mut bytes, mut depth, mut is_in_string) = (text.bytes(), 0, false);
+    let mut bytes = text.bytes();
+    let mut depth = 0;
+    let mut is_in_string = false;
     while let Some(byte) = bytes.next() {
         match (byte, is_in_string) {
             (b'"', _) => is_in_string = !is_in_string,

@@ -160,7 +160,8 @@ impl Ring {
         if self.is_empty() {
             return ranges;
         }
-        let (bits, mut offset) = (self.bits(), 0);
+        let bits = self.bits();
+        let mut offset = 0;
         let oldest = latest.wrapping_sub(bits - 1);
         while offset < bits {
             let number = oldest.wrapping_add(offset);
@@ -202,7 +203,9 @@ mod tests {
     #[test]
     fn a_ring_that_grows_keeps_its_numbers() {
         // Beside a plain set: a window of 4,000 numbers that moves over the end of the numbers, some of them settled late.
-        let (mut ring, mut set, mut latest) = (Ring::default(), BTreeSet::new(), 0);
+        let mut ring = Ring::default();
+        let mut set = BTreeSet::new();
+        let mut latest = 0;
         for step in 0..20_000_u32 {
             let number = step.wrapping_sub(10_000);
             ring.make_room(latest, number);

@@ -229,9 +229,11 @@ impl UnsavedStates {
                 sums.insert(one.type_name.clone(), one);
                 continue;
             };
-            (sum.count, sum.bytes) = (sum.count.saturating_add(one.count), sum.bytes.saturating_add(one.bytes));
+            sum.count = sum.count.saturating_add(one.count);
+            sum.bytes = sum.bytes.saturating_add(one.bytes);
             if one.seconds > sum.seconds {
-                (sum.seconds, sum.why) = (one.seconds, one.why);
+                sum.seconds = one.seconds;
+                sum.why = one.why;
             }
         }
         sums.into_values().collect()

@@ -21,7 +21,10 @@ impl TraceContext {
         };
         let mut parts = header.split('-');
         let mut next = |digits| hex(parts.next()?, digits);
-        let (version, trace, span, flags) = (next(2)?, next(32)?, next(16)?, next(2)?);
+        let version = next(2)?;
+        let trace = next(32)?;
+        let span = next(16)?;
+        let flags = next(2)?;
         // A later version may have more parts.
         let is_valid = version != 0xff && trace != 0 && span != 0 && (version > 0 || parts.next().is_none());
         is_valid.then_some((Self { trace: [(trace >> 64) as u64, trace as u64], span: span as u64 }, flags & 1 == 1))

@@ -77,7 +77,8 @@ impl PythonInstance {
             Ok(fields) => fields,
             Err(why) => return Ok(Progress::Done(Err(Failure::Invalid(why.text())))),
         };
-        let (function, decoded) = (function.bind(py), body.decode(py, &fields, Some(&self.connection)));
+        let function = function.bind(py);
+        let decoded = body.decode(py, &fields, Some(&self.connection));
         let message = match &message.json {
             None => decoded?,
             Some(json) => match decoded.and_then(|decoded| validate.bind(py).call1((decoded, &json.text[..]))) {

@@ -30,7 +30,8 @@ impl Attachment {
         types: Vec<Py<ActorType>>,
     ) -> PyResult<Operation> {
         let socket = UnixStream::connect(agent)?;
-        let (duplicate, types) = (socket.try_clone()?, types.iter().map(|actor| actor.get().kind).collect());
+        let duplicate = socket.try_clone()?;
+        let types = types.iter().map(|actor| actor.get().kind).collect();
         let opened = dynamic::Attachment::open(socket.into(), name, types, bell.waker(token));
         Ok(Operation::new(None, async { Ok((Self(ProcessLocal::new(opened.await?)), duplicate.into_raw_fd())) }))
     }

@@ -196,8 +196,9 @@ impl ActorOptions {
         let mut options = Options::default().mailbox(self.mailbox).on_stop(on_stop(self.is_dormant_on_stop));
         options = self.restart.into_iter().fold(options, |options, (max, within)| options.restart(max, within.0));
         options = self.troupe.into_iter().fold(options, |options, (max, idle)| options.troupe(max, idle));
-        (options.own_process, options.stops_last, options.stateless) =
-            (self.own_process, self.stops_last, self.stateless);
+        options.own_process = self.own_process;
+        options.stops_last = self.stops_last;
+        options.stateless = self.stateless;
         options.requires(self.requires.clone().leak())
     }
 

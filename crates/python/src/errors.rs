@@ -9,7 +9,8 @@ pub(crate) fn exception(error: odeon::Error) -> PyErr {
     Python::attach(|py| {
         let traced = TracedFailure::of(&error);
         let plain = traced.map(|traced| odeon::Error::Handler(traced.text.clone()));
-        let (error, traceback) = (plain.as_ref().unwrap_or(&error), traced.map(|traced| &traced.traceback));
+        let error = plain.as_ref().unwrap_or(&error);
+        let traceback = traced.map(|traced| &traced.traceback);
         let parts = (
             error.kind(),
             odeon::chain(error),

@@ -158,8 +158,10 @@ type Trigger = ProcessLocal<Mutex<Option<oneshot::Sender<()>>>>;
 impl Worker {
     #[new]
     fn new(py: Python<'_>, bell: &Doorbell, token: u64, program: Program) -> PyResult<Self> {
-        let ((started, has_started), (stop, is_stopped)) = (oneshot::channel(), oneshot::channel());
-        let ((serve, may_serve), (served, has_served)) = (oneshot::channel(), oneshot::channel());
+        let (started, has_started) = oneshot::channel();
+        let (stop, is_stopped) = oneshot::channel();
+        let (serve, may_serve) = oneshot::channel();
+        let (served, has_served) = oneshot::channel();
         let (ended, has_ended) = oneshot::channel();
         let interpreter = Interpreter { event_loop: bell.waker(token), started, stop: is_stopped };
         let worker = program.into_worker(interpreter).serve(async move |_| {

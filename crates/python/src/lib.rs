@@ -3,8 +3,6 @@
 //! Python always calls Rust, and no thread of the runtime ever calls Python. The event loop runs the actors when a doorbell rings, and
 //! polls Rust futures as `Operation`s. `python/odeon/_native.pyi` declares the interface.
 
-#![expect(clippy::too_many_arguments, reason = "`self` and the interpreter's token count as arguments")]
-
 mod actor;
 mod attachment;
 mod attempt;

@@ -60,7 +60,9 @@ impl Receiver {
 impl Receiver {
     /// The result is a message, the number of missed messages, or `None` at the end.
     fn next(&self) -> PyResult<Operation> {
-        let (shared, codec, connection) = (self.shared.get()?.clone(), self.codec, self.connection.clone());
+        let shared = self.shared.get()?.clone();
+        let codec = self.codec;
+        let connection = self.connection.clone();
         let next = async move {
             let _turn = shared.turn.lock().await;
             Ok(poll_fn(|cx| shared.poll(cx)).await)
@@ -117,7 +119,8 @@ impl Returns {
     }
 
     fn next(&self) -> PyResult<Operation> {
-        let (returns, connection) = (self.0.get()?.clone(), self.1.clone());
+        let returns = self.0.get()?.clone();
+        let connection = self.1.clone();
         Ok(Operation::new(None, async move {
             Ok(returns.lock().await.next().await.map(|back| Returned(back.into(), connection)))
         }))

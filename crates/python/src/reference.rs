@@ -78,7 +78,9 @@ impl Ref {
         retry: bool,
         key: Option<&str>,
     ) -> PyResult<Operation> {
-        let (py, connection, reply) = (message.py(), self.connection()?.clone(), kind.reply);
+        let py = message.py();
+        let connection = self.connection()?.clone();
+        let reply = kind.reply;
         let options = AskOptions { timeout: timeout.map(Into::into), retry, idempotency_key: key.map(Into::into) };
         let ask = self.get(py)?.ask(kind.encode(message)?, options);
         Ok(Operation::converting(Some(&connection.get(py)?), ask, move |py, bytes| {
@@ -113,12 +115,14 @@ pub(crate) struct Members(ProcessLocal<TroupeMembers>, Arc<Connection>);
 #[pymethods]
 impl Members {
     fn by_key(&self, py: Python<'_>, key: String) -> PyResult<Operation> {
-        let (member, connection) = (self.0.get()?.clone().by_key(key), self.1.clone());
+        let member = self.0.get()?.clone().by_key(key);
+        let connection = self.1.clone();
         Ok(Operation::new(Some(&self.1.get(py)?), async move { Ok(Ref::new(&connection, member.await?)) }))
     }
 
     fn all(&self, py: Python<'_>) -> PyResult<Operation> {
-        let (members, connection) = (self.0.get()?.clone().list(), self.1.clone());
+        let members = self.0.get()?.clone().list();
+        let connection = self.1.clone();
         Ok(Operation::new(Some(&self.1.get(py)?), async move {
             Ok(members.await?.into_iter().map(|member| Ref::new(&connection, member)).collect::<Vec<_>>())
         }))

@@ -27,7 +27,8 @@ pub(crate) struct States {
 impl States {
     /// Loads the next state into `actor`, and returns its key.
     fn next(&self, py: Python<'_>, actor: Py<PyAny>) -> PyResult<Operation> {
-        let (saved, kind) = (self.saved.get()?.clone(), self.kind);
+        let saved = self.saved.get()?.clone();
+        let kind = self.kind;
         let copy = Arc::new(StateCopy::new(actor, self.state, Some(self.connection.clone())));
         let next = async move { saved.lock().await.next().await };
         Ok(Operation::converting(Some(&self.connection.get(py)?), next, move |py, next| {

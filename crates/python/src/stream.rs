@@ -54,7 +54,8 @@ impl Producer {
 impl Producer {
     /// Serializes the item at once. The result is `False` if the stream was cancelled.
     fn send(&self, item: &Bound<'_, PyAny>) -> PyResult<Operation> {
-        let (producer, item) = (self.get()?, self.1.encode(item)?);
+        let producer = self.get()?;
+        let item = self.1.encode(item)?;
         Ok(Operation::new(None, async move { Ok(producer.send(item).await.is_ok()) }))
     }
 
@@ -85,7 +86,9 @@ pub(crate) struct Consumer {
 impl Consumer {
     /// The result is a list of items and whether they are the last, or `None` if the stream is closed.
     fn next(&self, py: Python<'_>) -> PyResult<Operation> {
-        let (open, codec, connection) = (self.open.get()?.clone(), self.batch, self.connection.clone());
+        let open = self.open.get()?.clone();
+        let codec = self.batch;
+        let connection = self.connection.clone();
         let batch = poll_fn(move |cx| {
             let Some((consumer, reader)) = &mut *open.lock() else { return Poll::Ready(Ok(None)) };
             reader.clone_from(cx.waker());

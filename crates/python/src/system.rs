@@ -82,13 +82,15 @@ impl System {
     }
 
     fn find(&self, py: Python<'_>, name: String) -> PyResult<Operation> {
-        let (system, connection) = (self.0.get(py)?, self.0.clone());
+        let system = self.0.get(py)?;
+        let connection = self.0.clone();
         let found = system.clone().find(name);
         Ok(Operation::new(Some(&system), async move { Ok(found.await?.map(|found| Ref::new(&connection, found))) }))
     }
 
     fn create(&self, actor: &ActorType, args: &Bound<'_, PyAny>, options: Creation) -> PyResult<Operation> {
-        let (system, connection) = (self.0.get(args.py())?, self.0.clone());
+        let system = self.0.get(args.py())?;
+        let connection = self.0.clone();
         let options = CreateOptions {
             parent: options.parent.map(|parent| parent.get().actor.get().cloned()).transpose()?,
             global_name: options.global_name,
@@ -112,7 +114,8 @@ impl System {
     }
 
     fn next_attempt(&self, py: Python<'_>) -> PyResult<Operation> {
-        let (next, connection) = (self.0.get(py)?.next_attempt(), self.0.clone());
+        let next = self.0.get(py)?.next_attempt();
+        let connection = self.0.clone();
         Ok(Operation::new(None, async {
             Ok(next.await.map(|attempt| Attempt(ProcessLocal::new(attempt), connection)))
         }))
@@ -156,7 +159,9 @@ impl System {
     }
 
     fn subscribe(&self, py: Python<'_>, topic: &str, message: &MessageType) -> PyResult<Operation> {
-        let (system, connection, codec) = (self.0.get(py)?, self.0.clone(), message.body);
+        let system = self.0.get(py)?;
+        let connection = self.0.clone();
+        let codec = message.body;
         let subscribed = system.clone().subscribe(topic.into(), message.kind);
         Ok(Operation::new(Some(&system), async move { Ok(Receiver::new(subscribed.await?, codec, connection)) }))
     }

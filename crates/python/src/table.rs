@@ -68,7 +68,8 @@ impl TableType {
     ) -> PyResult<Rows> {
         let [start, end] = bounds.map(|bound| bound.map(|key| self.key.serialize(&key)).transpose());
         let mut range = self.ty.range(&table.0, start?, end?).map_err(exception)?;
-        (range.is_reversed, range.limit) = (is_reversed, limit.unwrap_or(usize::MAX));
+        range.is_reversed = is_reversed;
+        range.limit = limit.unwrap_or(usize::MAX);
         Ok(Rows(self.clone(), range))
     }
 }

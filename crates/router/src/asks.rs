@@ -182,7 +182,9 @@ mod tests {
 
     #[test]
     fn a_full_table_tracks_asks_again_after_a_reply() {
-        let (mut asks, asker, header) = (AskTable::default(), place(1), ask(place(5), 0));
+        let mut asks = AskTable::default();
+        let asker = place(1);
+        let header = ask(place(5), 0);
         let open = OpenAsk { towards: W1, of: header.to, message: message_of(&header), until: Time::ZERO };
         asks.open.extend((1..=ASKS_MAX as u64).map(|number| ((asker, number), open)));
         assert!(asks.insert((asker, 0), W1, &header, Time::ZERO).is_some());

@@ -47,7 +47,8 @@ mod tests {
     #[test]
     fn a_full_table_evicts_the_oldest_flow_for_a_new_one() {
         let [from, place] = [1, 2].map(|node| Direct { node: NodeId(node), boot: Boot(1), serial: Serial(1) });
-        let (mut bounced, newest) = (Bounced::default(), BOUNCED_KEPT as u32 + 1);
+        let mut bounced = Bounced::default();
+        let newest = BOUNCED_KEPT as u32 + 1;
         (1..=newest).for_each(|flow| bounced.add(&Header { from, flow, ..Header::new(Kind::Tell) }, place));
         assert_eq!([1, 2, newest].map(|flow| bounced.has(from, flow, place)), [false, true, true]);
         assert_eq!((bounced.ways.len(), bounced.oldest.len()), (BOUNCED_KEPT, BOUNCED_KEPT));

@@ -91,7 +91,8 @@ impl RouterHandle {
         let (pace, not_reading) = self.with(|router| router.attach(id, name.to_owned(), outbox.clone(), blocks));
         let gate = self.with(|router| router.budget.processes.clone());
         then();
-        let (state, events) = (self.state.clone(), self.events.clone());
+        let state = self.state.clone();
+        let events = self.events.clone();
         self.spawn(async move {
             let why = serve(&state, (process, pace), socket, (&outbox, gate), &not_reading).await;
             let mut router = state.lock();
@@ -395,7 +396,8 @@ async fn read(
     reader: Paced<SocketReader>,
     inlet: Inlet,
 ) -> Option<String> {
-    let (fault, stop) = (Mutex::new(None), Notify::new());
+    let fault = Mutex::new(None);
+    let stop = Notify::new();
     let reading = read_frames(reader, inlet, |mut frames| {
         busy_poll::runtime_worked();
         let mut router = state.lock();

@@ -78,7 +78,8 @@ impl SimulatedAgent {
     /// Creates an agent without processes.
     #[must_use]
     pub fn new(node: NodeId, boot: Boot) -> Self {
-        let (events, links) = (Arc::new(Queue::default()), Arc::new(SimulatedLinks::default()));
+        let events = Arc::new(Queue::default());
+        let links = Arc::new(SimulatedLinks::default());
         let me = Direct { node, boot, serial: Serial(0) };
         let router = Router::new(me, links.clone(), Sender::new(&events), Arc::new(RouterMetrics::default()));
         Self { router, events, links, outboxes: BTreeMap::new() }

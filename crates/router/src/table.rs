@@ -79,7 +79,8 @@ impl RoutingTable {
             }
         }
         lost.sort_unstable();
-        let (node, boot) = (self.node, self.boot);
+        let node = self.node;
+        let boot = self.boot;
         let is_lost = |place: Direct| place.node == node && place.boot == boot && lost.contains(&place.serial.block());
         self.names.retain(|_, known| !is_lost(known.place));
         self.held.retain(|serial, ()| !lost.contains(&serial.block()));
@@ -287,7 +288,8 @@ mod tests {
     fn an_older_grant_never_replaces_a_newer_one() {
         let mut table = table();
         let name: Arc<str> = "n".into();
-        let (old, new) = (NamePlace { place: here(2, 1), epoch: 4 }, NamePlace { place: here(3, 1), epoch: 5 });
+        let old = NamePlace { place: here(2, 1), epoch: 4 };
+        let new = NamePlace { place: here(3, 1), epoch: 5 };
         table.learn(&name, new);
         table.learn(&name, old);
         assert_eq!(table.name("n"), Some(new));

@@ -60,7 +60,9 @@ impl TroupeRoutes {
         for member in members {
             self.in_hand.entry(*member).or_default();
         }
-        (view.members, view.room, view.asked) = (members.to_vec(), room, false);
+        view.members = members.to_vec();
+        view.room = room;
+        view.asked = false;
     }
 
     /// Handles an unreachable keeper. Returns whether any members are known, in which case they remain in use.

@@ -172,7 +172,8 @@ impl WrittenOff {
         if message.flow == 0 {
             return;
         }
-        let (flow, number) = (self.sent_on.of((message.from, message.flow), now), message.sequence);
+        let flow = self.sent_on.of((message.from, message.flow), now);
+        let number = message.sequence;
         flow.bounced_by = None;
         // Messages to one address stay in order, so keep the highest sequence number.
         if !flow.message.is_some_and(|(to, latest)| to == place && is_before(number, latest)) {
@@ -195,7 +196,8 @@ impl WrittenOff {
 
     /// Records the destination of a fence that was routed by name. A fence that came back updates the entry only if it is the recorded one.
     pub(super) fn fence(&mut self, fence: &Header, (place, is_first): (Direct, bool), now: Time) {
-        let (key, number) = ((fence.from, fence.flow), fence.sequence);
+        let key = (fence.from, fence.flow);
+        let number = fence.sequence;
         let is_known =
             || self.sent_on.get(&key).is_some_and(|flow| flow.fence.is_some_and(|(_, known)| known == number));
         if fence.flow != 0 && (is_first || is_known()) {
@@ -291,7 +293,8 @@ mod tests {
 
     #[test]
     fn a_flow_that_reuses_a_number_inherits_nothing() {
-        let (mut all, first) = (WrittenOff::default(), Header { flags: flags::OPENS, ..sent(0) });
+        let mut all = WrittenOff::default();
+        let first = Header { flags: flags::OPENS, ..sent(0) };
         all.add(message_of(&first), Time::ZERO);
         all.came_back(&back(0, 2), Time::ZERO);
         all.sent_on(&sent(3), at(9), Time::ZERO);

@@ -148,11 +148,14 @@ async fn ask_quorum<T: Send + 'static>(
 ) -> Result<Vec<T>, StoreError> {
     let mut copies = convention.directory(|directory| directory.state_copies().clone());
     copies.now.sort_by_key(|node| (*node != convention.me(), convention.liveness(*node) != Liveness::Up));
-    let (number, needed) = (copies.number, sources_needed(copies.now.len()));
+    let number = copies.number;
+    let needed = sources_needed(copies.now.len());
     let failed = CancellationToken::new();
     let ask = |node| {
-        let (failed, is_spare) = (failed.clone(), copies.now.iter().skip(needed).any(|spare| *spare == node));
-        let (convention, request) = (convention.clone(), request(number));
+        let failed = failed.clone();
+        let is_spare = copies.now.iter().skip(needed).any(|spare| *spare == node);
+        let convention = convention.clone();
+        let request = request(number);
         async move {
             if is_spare {
                 _ = timeout(HEDGE_DELAY, failed.cancelled()).await;

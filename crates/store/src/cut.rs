@@ -48,7 +48,8 @@ impl ReplicaCut {
     }
 
     async fn try_to_take(convention: &ConventionHandle, view: &ReplicaView) -> Result<Self, StoreError> {
-        let (number, needed) = (view.copies.number, sources_needed(view.copies.now.len()));
+        let number = view.copies.number;
+        let needed = sources_needed(view.copies.now.len());
         let members = view.copies.now.clone();
         let mut reports = observe::reports_until(convention, &members, |_| false).await;
         if reports.values().filter(|report| observe::is_source(report, number)).count() >= needed {
@@ -86,9 +87,12 @@ impl ReplicaCut {
     }
 
     fn ask_all(&self, request: &ReplicaRequest) -> impl Future<Output = BTreeMap<NodeId, ReplicaReply>> + use<> {
-        let (convention, sources, request) = (self.convention.clone(), self.sources.clone(), request.clone());
+        let convention = self.convention.clone();
+        let sources = self.sources.clone();
+        let request = request.clone();
         let ask = move |node| {
-            let (convention, request) = (convention.clone(), PeerRequest::Replica(request.clone()));
+            let convention = convention.clone();
+            let request = PeerRequest::Replica(request.clone());
             async move {
                 match convention.call(node, request, REQUEST_TIMEOUT).await {
                     Ok(PeerReply::Replica(reply)) => Some(reply),

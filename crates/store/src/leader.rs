@@ -17,8 +17,9 @@ const CHECK_INTERVAL_MIN: Duration = Duration::from_millis(20);
 const PURGE_CHECK_INTERVAL: Duration = Duration::from_secs(600);
 
 pub(crate) async fn run(convention: &ConventionHandle) {
-    let (mut changes, mut planner, mut purge_checked) =
-        (convention.changes(), ReplicaPlanner::default(), Instant::now());
+    let mut changes = convention.changes();
+    let mut planner = ReplicaPlanner::default();
+    let mut purge_checked = Instant::now();
     loop {
         changes.borrow_and_update();
         let view = convention.directory(Directory::replicas);

@@ -39,7 +39,8 @@ pub(crate) async fn gather<T: Send + 'static, F: Future<Output = Option<T>> + Se
     ask: impl Fn(NodeId) -> F,
     is_enough: impl Fn(&BTreeMap<NodeId, T>) -> bool,
 ) -> BTreeMap<NodeId, T> {
-    let (mut asked, mut answers) = (JoinSet::new(), BTreeMap::new());
+    let mut asked = JoinSet::new();
+    let mut answers = BTreeMap::new();
     for node in nodes.iter().copied().filter(|_| !is_enough(&answers)) {
         let answer = ask(node);
         asked.spawn(boxed(async move { Some((node, answer.await?)) }));
@@ -76,7 +77,8 @@ pub(crate) async fn status(convention: &ConventionHandle) -> StoreStatus {
     let (view, health) = health(convention).await;
     let names = |nodes: &[NodeId]| nodes.iter().map(|node| convention.host_name(*node)).collect();
     let replicas = health.replicas.into_iter().map(|replica| {
-        let (up, report) = (replica.report.is_some(), replica.report.unwrap_or_default());
+        let up = replica.report.is_some();
+        let report = replica.report.unwrap_or_default();
         ReplicaStatus {
             host: convention.host_name(replica.node),
             up,

@@ -62,7 +62,8 @@ pub fn inspect(medium: &Medium, convention: ConventionId) -> Option<StoredReplic
 }
 
 fn find_lost_rows(snapshot: &Snapshot) -> Result<Vec<String>, Refusal> {
-    let (mut lost, mut after) = (Vec::new(), Some(Arc::from(PageName::END)));
+    let mut lost = Vec::new();
+    let mut after = Some(Arc::from(PageName::END));
     while after.is_some() && lost.len() < LOST_RANGES_MAX {
         let records = snapshot.page(after.as_deref(), false).map_err(StoreError::Engine)?;
         after = records.last().map(|(name, _)| name.clone());
@@ -124,10 +125,13 @@ mod tests {
 
     /// Returns a state whose table has one row, and the page with that row.
     fn state_and_page() -> [StateSave; 2] {
-        let (table, slot, byte) = (TableId { epoch: 1, number: 1 }, Slot::first(0), || Shape::Plain(Plain::U8));
+        let table = TableId { epoch: 1, number: 1 };
+        let slot = Slot::first(0);
+        let byte = || Shape::Plain(Plain::U8);
         let row = Row { shape: RowShape::new(&byte().to_bytes()), value: vec![7].into() };
         let (child, page) = Page::Leaf(vec![(1.into(), row)]).seal(table, slot);
-        let (mut root, mut state) = (TableRoot::default(), Vec::new());
+        let mut root = TableRoot::default();
+        let mut state = Vec::new();
         root.tree = Some(Tree { top: Some(child.pointer), ..Tree::new(table) });
         let parts = vec![Shape::Array(0, Shape::Map((byte(), byte()).into()).into()), Shape::List(byte().into())];
         let shape = Shape::Library(tag::TABLE.into(), Shape::Tuple(parts).into()).to_bytes();
@@ -147,7 +151,8 @@ mod tests {
         let lost = "a, table `rows`: the whole table cannot be read, because page 0.0 is missing (stored rows: 1)";
         for (records, expected) in [(2, ""), (1, lost)] {
             let folder = tempfile::tempdir().unwrap();
-            let (medium, convention) = (Medium::File(folder.path().join("states.redb")), ConventionId::default());
+            let medium = Medium::File(folder.path().join("states.redb"));
+            let convention = ConventionId::default();
             let mut replica = NewReplica::create(&medium, convention).unwrap();
             replica.write(&state_and_page()[..records]).unwrap();
             replica.finish().unwrap();

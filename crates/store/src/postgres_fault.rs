@@ -91,7 +91,8 @@ impl From<io::Error> for PostgresFault {
 impl From<&DbError> for PostgresFault {
     fn from(error: &DbError) -> Self {
         use FaultKind::{Data, Encryption, Settings, Temporary};
-        let (code, message) = (error.code(), error.message());
+        let code = error.code();
+        let message = error.message();
         // PgBouncer reports every refusal with this one code.
         let from_pooler = |text| *code == SqlState::PROTOCOL_VIOLATION && message.contains(text);
         let (kind, advice) = if *code == SqlState::INVALID_PASSWORD || from_pooler("authentication failed") {

@@ -105,7 +105,8 @@ mod tests {
     #[test]
     fn senders_of_different_types_share_one_order() {
         let queue = Arc::new(Queue::<u64>::default());
-        let (bytes, words) = (Sender::<u8>::new(&queue), Sender::<u16>::new(&queue));
+        let bytes = Sender::<u8>::new(&queue);
+        let words = Sender::<u16>::new(&queue);
         bytes.push(1);
         words.push(2);
         bytes.push(3);

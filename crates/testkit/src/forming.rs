@@ -94,7 +94,9 @@ impl World {
             0 => host.survey = None,
             1 if may_wipe => {
                 self.report.wiped_members += u64::from(host.cluster.take().is_some());
-                (host.seed.node, host.seed.promise, host.survey) = (NodeId(self.random.number()), None, None);
+                host.seed.node = NodeId(self.random.number());
+                host.seed.promise = None;
+                host.survey = None;
             }
             2 => drop(self.cut.insert((index, other))),
             3 => self.cut.extend([(index, other), (other, index)]),

@@ -112,7 +112,8 @@ fn mutate(random: &mut Random, seeds: &[Vec<u8>], input: &mut Vec<u8>) {
         &[0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0xff, 0x7f],
     ];
     let length = input.len() as u64;
-    let (at, end) = (place(random, length), place(random, length));
+    let at = place(random, length);
+    let end = place(random, length);
     let (at, end) = (at.min(end), at.max(end));
     match random.below(8) {
         0 if at < input.len() => input[at] ^= 1 << random.below(8),

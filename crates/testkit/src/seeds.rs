@@ -50,7 +50,9 @@ where
         })
         .collect();
     let outcomes = workers.into_iter().flat_map(|worker| worker.join().expect("panics of runs are caught"));
-    let (mut reports, mut broken, mut firsts) = (Vec::new(), Vec::new(), Vec::new());
+    let mut reports = Vec::new();
+    let mut broken = Vec::new();
+    let mut firsts = Vec::new();
     for outcome in outcomes {
         match outcome {
             Ok(Ok(report)) => reports.push(report),
@@ -61,7 +63,8 @@ where
     broken.sort_by_key(length);
     firsts.extend(broken.iter().map(first));
     if !firsts.is_empty() {
-        let (count, all) = (firsts.len(), firsts.len() + reports.len());
+        let count = firsts.len();
+        let all = firsts.len() + reports.len();
         let shortest = broken.first().map(ToString::to_string).unwrap_or_default();
         panic!("{count} of {all} seeds broke:\n{}\nthe shortest:\n{shortest}", firsts.join("\n"));
     }

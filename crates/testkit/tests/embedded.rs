@@ -83,7 +83,8 @@ async fn references_and_streams_outlive_the_agent() {
     let data = tempfile::tempdir().expect("a folder");
     let (agent, _) = start(data.path()).await;
     let system = System::connect_to(agent.socket_path()).await.expect("it listens");
-    let (counter, mut hosts) = (system.named::<Counter>("one"), system.hosts().expect("it runs"));
+    let counter = system.named::<Counter>("one");
+    let mut hosts = system.hosts().expect("it runs");
     // This actor runs in the client program itself.
     let own = system.create::<Counter>(()).await.expect("it is made");
     assert_eq!((counter.ask(Count).await.unwrap(), own.ask(Count).await.unwrap()), (1, 1));
@@ -119,7 +120,8 @@ async fn an_embedded_handler_that_blocks_the_routers_thread_does_not_block_routi
     let data = tempfile::tempdir().expect("a folder");
     let (agent, _) = start(data.path()).await;
     let system = System::connect_to(agent.socket_path()).await.expect("it listens");
-    let (holder, other) = (system.named::<Lodger>("holder"), system.named::<Lodger>("other"));
+    let holder = system.named::<Lodger>("holder");
+    let other = system.named::<Lodger>("other");
     // A runner thread may get the message first, and after slow turns the runners get the next messages for a while.
     let holding = tokio::spawn(async move { while !holder.ask(HoldRouter).timeout(2 * PATIENCE).await.unwrap() {} });
     let begun = Instant::now();

@@ -152,7 +152,8 @@ mod tests {
         let first = thread_of_tasks(&lending).recv_timeout(LONG).unwrap();
         let panics: ThreadJob = Arc::new(|| panic!("on purpose"));
         lending.lend(&panics);
-        let ((begin, begun), (release, released)) = (mpsc::channel(), mpsc::channel::<()>());
+        let (begin, begun) = mpsc::channel();
+        let (release, released) = mpsc::channel::<()>();
         let released = Mutex::new(released);
         let job: ThreadJob = Arc::new(move || {
             begin.send(thread::current().id()).unwrap();

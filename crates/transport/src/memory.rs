@@ -33,7 +33,8 @@ pub struct MemoryStream {
 #[must_use]
 pub fn pair() -> (MemoryStream, MemoryStream) {
     let (left, right) = tokio::io::duplex(BUFFER_BYTES);
-    let (one, two) = (Descriptors::default(), Descriptors::default());
+    let one = Descriptors::default();
+    let two = Descriptors::default();
     (
         MemoryStream { stream: left, runtime: None, lender: None, outgoing: one.clone(), incoming: two.clone() },
         MemoryStream { stream: right, runtime: None, lender: None, outgoing: two, incoming: one },

@@ -116,7 +116,8 @@ impl Socket {
     #[must_use]
     pub fn memory_on(runtime: Handle, lender: Option<LendingRuntime>) -> (Self, Self) {
         let (left, mut right) = memory::pair();
-        (right.runtime, right.lender) = (Some(runtime), lender);
+        right.runtime = Some(runtime);
+        right.lender = lender;
         (left.into(), right.into())
     }
 
@@ -157,7 +158,8 @@ impl Socket {
     /// # Errors
     /// Fails if the stream fails or ends, and with `InvalidData` if the bytes are not a frame.
     pub async fn receive_first(&mut self) -> io::Result<(BytesMut, Vec<OwnedFd>)> {
-        let (mut splitter, mut descriptors) = (Splitter::default(), Vec::new());
+        let mut splitter = Splitter::default();
+        let mut descriptors = Vec::new();
         // Read the length and version first, so that invalid data is refused without waiting for more of it.
         splitter.buffer().resize(HEAD_BYTES, 0);
         self.receive(splitter.buffer(), &mut descriptors).await?;

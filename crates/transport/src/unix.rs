@@ -106,7 +106,8 @@ pub async fn send(stream: &UnixStream, bytes: &[u8], descriptors: &[BorrowedFd<'
     if descriptors.len() > DESCRIPTORS_MAX {
         return Err(io::Error::new(io::ErrorKind::InvalidInput, "more than 64 descriptors in one message"));
     }
-    let (mut rest, mut descriptors) = (bytes, descriptors);
+    let mut rest = bytes;
+    let mut descriptors = descriptors;
     while !rest.is_empty() {
         let sent = stream.async_io(Interest::WRITABLE, || send_now(stream.as_fd(), rest, descriptors)).await?;
         rest = &rest[sent..];

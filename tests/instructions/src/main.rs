@@ -120,14 +120,16 @@ fn tell_remotely(sending: &SimulatedWorker, receiving: &SimulatedWorker, count: 
 
 fn main() {
     let mut arguments = std::env::args().skip(1);
-    let (path, count) = (arguments.next().expect("a path"), arguments.next().expect("a count"));
+    let path = arguments.next().expect("a path");
+    let count = arguments.next().expect("a count");
     let count = count.parse().expect("a number");
     let tokio = tokio::runtime::Builder::new_current_thread().build().expect("a runtime");
     let process = process(1, &tokio);
     match &*path {
         "tell" => tell(&process, &create(&process), count),
         "ask" => {
-            let (asker, whom) = (create::<Asker>(&process), create(&process));
+            let asker = create::<Asker>(&process);
+            let whom = create(&process);
             asker.try_tell(AskOften { count, whom }).expect("there is room");
             process.run();
         }

@@ -65,10 +65,12 @@ fn an_epoch_has_one_instance() {
 
 #[test]
 fn a_frozen_handler_may_only_continue_to_its_next_await() {
-    let (frozen, overlap) = ([0, 0, 0, 0, 1], [1, 0, 0, 0, 0]);
+    let frozen = [0, 0, 0, 0, 1];
+    let overlap = [1, 0, 0, 0, 0];
     let from = 10 * HANDLING;
     let pause = Pause { pid: 7, from, until: from + LEASE + 1 };
-    let (next, late) = (from + 1, pause.until + 10);
+    let next = from + 1;
+    let late = pause.until + 10;
     let successor = format!("begin 4 2 {next}");
     let late_begin = |sent: Time| {
         successive(&format!("begin 3 1 {late}"), &successor) + &format!("\n\nclaimant h1 9\ninvoke 1 {sent} n")

@@ -86,15 +86,19 @@ impl History {
         lines: impl Iterator<Item = Vec<&'a str>>,
     ) -> Result<(), String> {
         let handlings = &mut self.names.entry(name.to_owned()).or_default().handlings;
-        let (instance, first) = (self.instances.len() - 1, handlings.len());
+        let instance = self.instances.len() - 1;
+        let first = handlings.len();
         for line in lines {
             match line[..] {
                 ["begin", epoch, ask, at] => {
-                    let (epoch, ask, began) = (number(epoch)?, number(ask)?, number(at)?);
+                    let epoch = number(epoch)?;
+                    let ask = number(ask)?;
+                    let began = number(at)?;
                     handlings.push(Handling { instance, pid, epoch, ask, began, ended: None });
                 }
                 ["end", epoch, ask, at, value] => {
-                    let (epoch, ask) = (number(epoch)?, number(ask)?);
+                    let epoch = number(epoch)?;
+                    let ask = number(ask)?;
                     let begun = handlings[first..].last_mut().filter(|last| last.ended.is_none());
                     let begun = begun.filter(|last| (last.epoch, last.ask) == (epoch, ask));
                     begun.ok_or_else(|| format!("{name} ends what it has not begun: {line:?}"))?.ended =
@@ -112,7 +116,8 @@ impl History {
         for line in lines {
             let (id, end) = match line[..] {
                 ["invoke", id, at, name] => {
-                    let (id, asks) = (number(id)?, &mut self.names.entry(name.to_owned()).or_default().asks);
+                    let id = number(id)?;
+                    let asks = &mut self.names.entry(name.to_owned()).or_default().asks;
                     open.insert(id, (name.to_owned(), asks.len()));
                     asks.push(Ask { id, invoked: number(at)?, end: End::Open });
                     continue;

@@ -40,7 +40,8 @@ pub(crate) struct Trouble {
 impl Trouble {
     /// Injects faults for `lasts`.
     pub(crate) fn make(world: &mut World, dice: &mut Dice, lasts: Duration) -> Self {
-        let (mut trouble, end) = (Self::default(), Instant::now() + lasts);
+        let mut trouble = Self::default();
+        let end = Instant::now() + lasts;
         let mut leader = leader(world);
         while Instant::now() < end {
             trouble.suffer(world, &dice.step(leader));

@@ -24,7 +24,8 @@ fn view(facts: &Facts, node: u64, boot: u64) -> HostView {
 
 #[test]
 fn facts_and_their_removal_reach_another_host() {
-    let (mut one, mut two) = (facts(1, 1), facts(2, 1));
+    let mut one = facts(1, 1);
+    let mut two = facts(2, 1);
     assert!(one.set_capabilities(&map(&["gpu=2", "archive"])));
     assert!(!one.set_capabilities(&map(&["gpu=2", "archive"])), "nothing changed");
     one.set_types(["poll.cast".into()]);
@@ -53,7 +54,8 @@ fn facts_and_their_removal_reach_another_host() {
 
 #[test]
 fn load_updates_do_not_count_as_changes() {
-    let (mut one, mut two) = (facts(1, 1), facts(2, 1));
+    let mut one = facts(1, 1);
+    let mut two = facts(2, 1);
     one.set_capabilities(&map(&["gpu=2"]));
     one.set_capabilities(&map(&["gpu=2"]));
     pull(&mut two, &one);
@@ -68,7 +70,8 @@ fn load_updates_do_not_count_as_changes() {
 
 #[test]
 fn facts_of_an_older_incarnation_are_hidden_and_replaced() {
-    let (mut old, mut two) = (facts(1, 1), facts(2, 1));
+    let mut old = facts(1, 1);
+    let mut two = facts(2, 1);
     old.set_capabilities(&map(&["gpu=2"]));
     pull(&mut two, &old);
     assert_eq!(view(&two, 1, 2).capabilities, Map::new());
@@ -93,7 +96,8 @@ fn received_facts_about_this_host_or_non_members_are_ignored() {
 
 #[test]
 fn forgotten_tombstones_do_not_leave_ghosts() {
-    let (mut one, mut two) = (facts(1, 1), facts(2, 1));
+    let mut one = facts(1, 1);
+    let mut two = facts(2, 1);
     one.set_capabilities(&map(&["ghost=1"]));
     pull(&mut two, &one);
     for number in 0..TOMBSTONES_MAX + 2 {
@@ -156,7 +160,8 @@ fn following_hints_is_rate_limited() {
 
 #[test]
 fn a_hint_over_the_rate_limit_is_followed_in_the_next_second() {
-    let (mut one, mut two) = (facts(1, 1), facts(2, 1));
+    let mut one = facts(1, 1);
+    let mut two = facts(2, 1);
     let at = |millis: u64| Time::ZERO + Duration::from_millis(5000 + millis);
     let mut hints = (1..=19).map(|version| Hint { node: NodeId(2), boot: Boot(1), version });
     let waits: Vec<_> = hints.by_ref().take(18).filter_map(|hint| one.wants(&hint, at(300))).collect();

@@ -91,7 +91,9 @@ impl Directory {
                 return Err(Denied::TooMany { what: "deployments".to_owned(), max: DEPLOYMENTS_MAX as u64 });
             }
             (DeployStep::Begin(new), None) if attempt == record.attempts + 1 => {
-                (record.attempts, record.rollout, record.error) = (attempt, Some((**new).clone()), None);
+                record.attempts = attempt;
+                record.rollout = Some((**new).clone());
+                record.error = None;
             }
             // The same step was proposed again after a change of leader.
             (DeployStep::Begin(new), Some(begun))

@@ -23,7 +23,8 @@ impl Directory {
     /// # Errors
     /// Returns [`Gap`] and changes nothing if earlier deltas are missing.
     pub fn follow(&mut self, delta: &Delta) -> Result<(), Gap> {
-        let (has, given) = (self.state.version, delta.version);
+        let has = self.state.version;
+        let given = delta.version;
         match given.checked_sub(has) {
             None | Some(0) => Ok(()),
             Some(1) => {
@@ -168,7 +169,8 @@ impl Feed {
         if version == now {
             return Some(Vec::new());
         }
-        let (first, last) = (self.deltas.front()?.version, self.deltas.back()?.version);
+        let first = self.deltas.front()?.version;
+        let last = self.deltas.back()?.version;
         if version >= last {
             return None;
         }

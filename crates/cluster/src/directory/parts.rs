@@ -64,7 +64,8 @@ fn next(names: &OrdMap<Arc<str>, Arc<NameRecord>>, after: Bound<&str>) -> Option
         bytes += declaration.policy.requires.len() + RECORD_BYTES;
         fits
     };
-    let (mut last, mut part) = (None, Vec::new());
+    let mut last = None;
+    let mut part = Vec::new();
     for (name, record) in names.range::<_, str>((after, Bound::Unbounded)).take_while(|(_, record)| fits(record)) {
         last = Some(name);
         part.push(record.clone());
@@ -139,7 +140,8 @@ mod tests {
     #[test]
     fn parts_are_a_snapshot_of_the_time_of_the_request() {
         let mut directory = with_names(20_000);
-        let (before, mut parts) = (directory.clone(), directory.parts());
+        let before = directory.clone();
+        let mut parts = directory.parts();
         let first: Vec<_> = parts.by_ref().take(2).collect();
         for number in 0..20_000 {
             let epoch = directory.name(&format!("name-{number}")).expect("it is held").epoch;

@@ -73,12 +73,14 @@ impl Directory {
         for member in state.members.values_mut() {
             member.generation = recovery.raise(member.generation);
             if recovery.lost.contains(&member.node) && member.node != recovery.keeper.node {
-                (member.standing, member.dead) = (Standing::Evicted, true);
+                member.standing = Standing::Evicted;
+                member.dead = true;
             }
         }
         if state.states.number != 0 {
             let mut view = self.replicas();
-            let (number, generation) = (view.copies.number, view.record.generation.number);
+            let number = view.copies.number;
+            let generation = view.record.generation.number;
             replicas::adopt(&mut view, recovery.keeper.node, recovery.raise(number), recovery.raise(generation));
             // The keeper ends this wait by itself if it has a replica that was complete.
             view.record.awaits_import = true;
@@ -176,7 +178,8 @@ mod tests {
         };
         // The copy comes from a recovery a minute ago. It is recovered twice, one second apart, with one grant per millisecond in between.
         let old = at(&convention(), BEGAN, 0);
-        let (mut first, second) = (at(&old, BEGAN + 60_000, BEGAN), at(&old, BEGAN + 61_000, BEGAN));
+        let mut first = at(&old, BEGAN + 60_000, BEGAN);
+        let second = at(&old, BEGAN + 61_000, BEGAN);
         let generation = first.member(node(1)).unwrap().generation;
         for number in 0..1_000 {
             first.apply(&Command::Claim(Claim { generation, ..claim_of(100 + number, &format!("n{number}"), 1, 0) }));
@@ -192,13 +195,17 @@ mod tests {
     fn a_copy_from_any_generation_restarts_above_all_later_generations() {
         for choices in 0..720 {
             // Each entry has the number of a recovery, and a counter in a backup from just after it.
-            let (mut backups, mut highest, mut choices) = (vec![(0, 5)], 1000, choices);
+            let mut backups = vec![(0, 5)];
+            let mut highest = 1000;
+            let mut choices = choices;
             for step in 1..=6 {
-                let ((before, counter), number) = (backups[choices % step], 1_800_000_000_000 + 3000 * step as u64);
+                let (before, counter) = backups[choices % step];
+                let number = 1_800_000_000_000 + 3000 * step as u64;
                 let raised = DirectoryRecovery { number, before, ..recovery(1, []) }.raise(counter);
                 assert!(raised > highest, "{raised} after {highest}, with {backups:?}");
                 backups.push((number, raised));
-                (highest, choices) = (raised + 1_000_000, choices / step);
+                highest = raised + 1_000_000;
+                choices /= step;
             }
         }
     }
@@ -210,7 +217,8 @@ mod tests {
 
     #[test]
     fn recovery_removes_all_holders_and_keeps_declarations() {
-        let (old, new) = (convention(), convention().recovered(&recovery(1, [1, 2, 3])).unwrap());
+        let old = convention();
+        let new = convention().recovered(&recovery(1, [1, 2, 3])).unwrap();
         let states: Vec<_> = new.names().map(|record| (&*record.name, record.state, record.holder)).collect();
         let expected = [("a", NameState::Unplaced), ("b", NameState::Unplaced), ("c", NameState::Dormant)];
         assert_eq!(states, expected.map(|(name, state)| (name, state, None)));
@@ -234,7 +242,8 @@ mod tests {
 
     #[test]
     fn a_running_member_loses_its_lease_and_keeps_its_incarnation() {
-        let (old, new) = (convention(), convention().recovered(&recovery(1, [1, 2, 3])).unwrap());
+        let old = convention();
+        let new = convention().recovered(&recovery(1, [1, 2, 3])).unwrap();
         let generation = old.member(node(4)).unwrap().generation;
         let renewal = Renewal { node: node(4), boot: boot(1), generation, number: 1 };
         let raised = generation + RECOVERY_RAISES;
@@ -253,7 +262,8 @@ mod tests {
             ahead.apply(&claim(100 + number, &format!("n{number}"), 2, 0));
         }
         let mut new = old.recovered(&recovery(1, [1, 2, 3])).unwrap();
-        let (mut feed, before) = (Feed::default(), new.version());
+        let mut feed = Feed::default();
+        let before = new.version();
         assert!(before > ahead.version());
         assert_eq!(feed.since(ahead.version(), new.version(), 9), None);
         let delta = new.apply(&Command::Leave { node: node(4) }).delta.unwrap();

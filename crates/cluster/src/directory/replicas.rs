@@ -61,11 +61,13 @@ impl Directory {
             ReplicaCommand::Retire { node, by } => self.retire(&mut view.record, *node, *by)?,
             ReplicaCommand::Adopt { node, .. } => {
                 self.check_replica_hosts(&[*node])?;
-                let (number, generation) = (view.copies.number + 1, view.record.generation.number + 1);
+                let number = view.copies.number + 1;
+                let generation = view.record.generation.number + 1;
                 adopt(&mut view, *node, number, generation);
             }
             ReplicaCommand::Purge { before, .. } => {
-                let (number, kept_by) = (view.record.generation.number + 1, view.members());
+                let number = view.record.generation.number + 1;
+                let kept_by = view.members();
                 view.record.generation = Generation { number, kept_by, is_adopted: false, purged_before: *before };
                 view.copies.number += 1;
             }
@@ -127,7 +129,9 @@ fn begin_move(view: &mut ReplicaView, to: Vec<NodeId>) {
         view.record.watermarks = view.members().into_iter().map(|node| (node, 0)).collect_tree();
     }
     let copies = &mut view.copies;
-    (copies.number, copies.next, copies.filled) = (copies.number + 1, to, Vec::new());
+    copies.number += 1;
+    copies.next = to;
+    copies.filled = Vec::new();
 }
 
 fn note_filled(view: &mut ReplicaView, node: NodeId) -> Result<(), Denied> {

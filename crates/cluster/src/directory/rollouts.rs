@@ -99,7 +99,8 @@ impl Directory {
             (RolloutStep::RevertLosesValues, Some(_)) => note_revert(&mut history, attempt, Revert::LosesValues),
             (RolloutStep::Abort(by), Some(rollout)) => {
                 abort(&mut history, attempt, &rollout, by);
-                (record.rollout, record.error) = (None, Some(format!("the rollout was aborted by {by}")));
+                record.rollout = None;
+                record.error = Some(format!("the rollout was aborted by {by}"));
             }
         }
         Ok(self.change_deployment(name, record, Some(history)))
@@ -154,7 +155,8 @@ impl Directory {
 
     /// Returns the history with the outcome of a rollout that this record ends.
     pub(super) fn history_after(&self, name: &str, after: &DeploymentRecord) -> Option<DeploymentHistory> {
-        let (before, mut history) = (self.deployments().get(name)?, self.history_of(name)?.clone());
+        let before = self.deployments().get(name)?;
+        let mut history = self.history_of(name)?.clone();
         let ended = before.rollout.as_ref().filter(|_| after.rollout.is_none())?;
         let mut entry = history.entries.pop_if(|entry| entry.attempt == before.attempts)?;
         if ended.dry_run {

@@ -145,7 +145,8 @@ mod tests {
             });
             directory.state_database().map(|database| (database.id, database.mark))
         };
-        let (mut fresh, mut used) = (four_voters(), four_voters());
+        let mut fresh = four_voters();
+        let mut used = four_voters();
         for said in [(1, 5), (1, 4), (2, 9)] {
             assert_eq!(say(&mut fresh, said, false), Some((1, 5)));
         }

@@ -555,10 +555,11 @@ proptest! {
     fn each_grant_raises_the_epoch_and_nothing_lowers_it(commands in prop::collection::vec(command(), 1..120)) {
         let mut directory = three();
         for command in &commands {
-            let (epoch, repeated) = (directory.epoch(), match command {
+            let epoch = directory.epoch();
+            let repeated = match command {
                 Command::Claim(claim) => directory.answered_before(claim).is_some(),
                 _ => false,
-            });
+            };
             match directory.apply(command).answer {
                 Answer::Granted { epoch: granted } if !repeated => {
                     prop_assert_eq!(granted, epoch + 1);
@@ -591,7 +592,8 @@ proptest! {
         commands in prop::collection::vec(command(), 1..120),
         at in 0..120usize,
     ) {
-        let (mut straight, mut restored) = (three(), three());
+        let mut straight = three();
+        let mut restored = three();
         for (index, command) in commands.iter().enumerate() {
             if index == at {
                 restored = postcard::from_bytes(&bytes(&restored)).unwrap();

@@ -160,7 +160,8 @@ impl Moves {
 
     /// Checks the running moves, and computes how many others may begin.
     pub fn follow(&mut self, now: Time, progress_of: impl Fn(Serial, &str) -> MoveProgress) -> Vec<MoveAction> {
-        let (mut actions, mut active) = (Vec::new(), 0);
+        let mut actions = Vec::new();
+        let mut active = 0;
         self.running.retain(|serial, RunningMove { departure, began, stopping_since, unsaved_at }| {
             match progress_of(*serial, &departure.name) {
                 MoveProgress::Finished => {
@@ -236,7 +237,8 @@ impl Moves {
             self.running.remove(&serial);
             return None;
         }
-        (departure.kind, departure.signal) = (MoveKind::Required, Signal::Next);
+        departure.kind = MoveKind::Required;
+        departure.signal = Signal::Next;
         Some(Signal::Next)
     }
 

@@ -27,7 +27,8 @@ mod tests {
 
     #[test]
     fn two_recent_misses_count_but_not_against_the_next_incarnation() {
-        let (mut misses, host) = (MissedProbes::default(), (NodeId(1), Boot(1)));
+        let mut misses = MissedProbes::default();
+        let host = (NodeId(1), Boot(1));
         misses.add(host, Time::ZERO);
         assert!(!misses.is_unsteady(host, Time::ZERO));
         misses.add(host, Time::ZERO);

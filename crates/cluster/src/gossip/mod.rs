@@ -259,7 +259,8 @@ impl Gossip {
         }
         let Some((count, mut rest)) = rest.split_first_chunk::<2>() else { return Ok(data.to_vec()) };
         let head = data.len() - rest.len() - count.len();
-        let (mut kept, mut updates) = (0u16, Vec::new());
+        let mut kept = 0u16;
+        let mut updates = Vec::new();
         for _ in 0..u16::from_be_bytes(*count) {
             let before = rest;
             let member: Member<Id> = PostcardCodec.decode_member(&mut rest).map_err(|error| decode(&error))?;
@@ -349,7 +350,8 @@ impl Gossip {
         let fresh = Suspicion { since: now, ask_at: now + ASKED_BY_OTHERS_AFTER };
         let keys = suspected.map(|member| (*member.id(), member.incarnation()));
         self.suspects = keys.map(|key| (key, *before.get(&key).unwrap_or(&fresh))).collect_tree();
-        let (mut forgotten, mut asked) = (Vec::new(), Vec::new());
+        let mut forgotten = Vec::new();
+        let mut asked = Vec::new();
         for ((id, incarnation), suspicion) in &mut self.suspects {
             if now.since(suspicion.since) >= FORGOTTEN {
                 forgotten.push(*id);
@@ -374,7 +376,8 @@ impl Gossip {
             dst: suspect,
             message: Message::Gossip,
         };
-        let (mut datagram, suspicion) = (Vec::new(), Member::new(suspect, incarnation, State::Suspect));
+        let mut datagram = Vec::new();
+        let suspicion = Member::new(suspect, incarnation, State::Suspect);
         // Only encoding an identity could fail here, and an identity always fits.
         let _ = PostcardCodec.encode_header(&header, &mut datagram);
         datagram.extend_from_slice(&1u16.to_be_bytes());

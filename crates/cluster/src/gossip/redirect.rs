@@ -19,7 +19,8 @@ impl Gossip {
         let header: Header<Id> = PostcardCodec.decode_header(&mut datagram).ok()?;
         if let Message::Ping(number) = header.message {
             // The lowest incarnation number refutes no suspicion.
-            let (src_incarnation, message) = (Incarnation::default(), Message::Ack(number));
+            let src_incarnation = Incarnation::default();
+            let message = Message::Ack(number);
             let ack = Header { src: header.dst, src_incarnation, dst: header.src, message };
             let _ = self.foca.handle_data(&encode(&ack, &[]), &mut self.out);
             self.keep_timers(now);

@@ -158,7 +158,8 @@ fn a_stalled_host_waits_for_its_suspects_before_marking_them_down() {
 
 #[test]
 fn a_host_notices_its_periodic_stalls_even_if_it_answers_every_probe() {
-    let (slow, mut unnoticed_by_probes) = (NodeId(3), 0);
+    let slow = NodeId(3);
+    let mut unnoticed_by_probes = 0;
     for phase in (0..1000).step_by(50) {
         let mut world = World::new(3);
         world.run(seconds(5) + Duration::from_millis(phase));
@@ -197,7 +198,8 @@ fn malformed_datagrams_and_those_of_non_members_are_dropped_and_counted() {
 #[test]
 fn updates_about_non_members_are_skipped_and_the_others_applied() {
     let now = Time::from_nanos(1);
-    let (mut knows, mut is_behind) = (Gossip::new(NodeId(1), Boot(1), 1), Gossip::new(NodeId(2), Boot(1), 2));
+    let mut knows = Gossip::new(NodeId(1), Boot(1), 1);
+    let mut is_behind = Gossip::new(NodeId(2), Boot(1), 2);
     let of = |nodes: &[u64]| nodes.iter().map(|node| (NodeId(*node), Boot(1))).collect::<Vec<_>>();
     knows.set_members(of(&[2, 3, 9]), now);
     is_behind.set_members(of(&[1, 3]), now);
@@ -262,7 +264,8 @@ fn a_refuted_suspicion_does_not_mark_the_host_down() {
 fn updates_are_retransmitted_more_often_in_larger_clusters() {
     let passed_on = |hosts: u64| {
         let mut now = Time::from_nanos(1);
-        let (mut one, mut leaver) = (Gossip::new(NodeId(1), Boot(1), 1), Gossip::new(NodeId(2), Boot(1), 2));
+        let mut one = Gossip::new(NodeId(1), Boot(1), 1);
+        let mut leaver = Gossip::new(NodeId(2), Boot(1), 2);
         one.set_members((1..=hosts).map(|node| (NodeId(node), Boot(1))), now);
         leaver.set_members([(NodeId(1), Boot(1))], now);
         leaver.leave(now);

@@ -229,10 +229,13 @@ impl LeaseTable {
     /// Resets the table after this leader itself was stalled. Every member counts as renewed now, as after an election, and endings that
     /// were only due are cancelled. Proposed endings remain, because they may still be committed.
     pub fn begin_anew(&mut self, now: Time) {
-        (self.elected, self.in_round) = (now, None);
+        self.elected = now;
+        self.in_round = None;
         self.waiting.clear();
         for entry in self.entries.values_mut() {
-            (entry.since, entry.renewed, entry.steady) = (now, now, None);
+            entry.since = now;
+            entry.renewed = now;
+            entry.steady = None;
             for ending in [&mut entry.lost, &mut entry.dead] {
                 if *ending == LeaseEnding::Due {
                     *ending = LeaseEnding::No;
@@ -256,7 +259,8 @@ impl LeaseTable {
     fn entry(&mut self, node: NodeId, boot: Boot, generation: u64, now: Time) -> &mut LeaseEntry {
         // A member that is first seen soon after the election may hold a lease from the previous leader.
         let since = if planted::is(Fault::LeadWithoutWaiting) { now - self.timing.regrant } else { now };
-        let (lost, dead) = (LeaseEnding::No, LeaseEnding::No);
+        let lost = LeaseEnding::No;
+        let dead = LeaseEnding::No;
         let fresh = LeaseEntry { boot, generation, since, renewed: since, steady: None, lost, dead };
         let entry = self.entries.entry(node).or_insert(fresh);
         if entry.boot != boot {
@@ -389,7 +393,9 @@ impl LeaseHolder {
     /// Continues under the new generation, without a lease yet. Call this once every named actor of the lost one is halted or killed.
     pub fn rested(&mut self) {
         if let Some((_, generation)) = self.lost.take() {
-            (self.generation, self.held_from, self.last_sent) = (generation, None, None);
+            self.generation = generation;
+            self.held_from = None;
+            self.last_sent = None;
             // A reply to a renewal of the old generation must not extend the new one.
             self.sent.clear();
         }

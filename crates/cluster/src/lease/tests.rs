@@ -221,7 +221,8 @@ fn the_holder_counts_its_lease_from_the_time_of_sending() {
 #[test]
 fn reordered_replies_never_shorten_a_lease() {
     let mut holder = holder();
-    let (one, two) = (holder.renew(at(0)), holder.renew(at(250)));
+    let one = holder.renew(at(0));
+    let two = holder.renew(at(250));
     assert_eq!(holder.answered(Renewed::Held { number: two.number }, at(300)), RenewalAnswer::Extended);
     assert_eq!(holder.answered(Renewed::Held { number: one.number }, at(301)), RenewalAnswer::Nothing);
     assert_eq!(holder.pause_at(), at(2_250));

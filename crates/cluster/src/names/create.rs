@@ -99,10 +99,12 @@ impl<R, H: NameContext> NameTurn<'_, R, H> {
     /// Uses the local view of the name directory, and asks the leader if the view lacks the name or was wrong about it. A name that is free
     /// in the local view is claimed at once and the name directory decides, because a lost host can free thousands of names.
     pub(super) fn read(&mut self, name: &Arc<str>, stale: bool) {
-        let (record, epoch) = (self.host.record(name), self.host.epoch());
+        let record = self.host.record(name);
+        let epoch = self.host.epoch();
         // The copy may be behind, and a signal must not be dropped if the actor has started in the meantime.
         let would_drop = self.is_signal_for_dormant(name, record.as_ref());
-        let (is_current, has_archive) = (self.names.heard.is_in(epoch), self.host.has_archive());
+        let is_current = self.names.heard.is_in(epoch);
+        let has_archive = self.host.has_archive();
         let Some(work) = self.work(name) else { return };
         work.step = NameStep::Reading;
         let has_other_type = |spec: &Spec| name.split_once('/').is_some_and(|(prefix, _)| *prefix != *spec.type_name);
@@ -198,7 +200,8 @@ impl<R, H: NameContext> NameTurn<'_, R, H> {
         let Some(work) = self.names.work.get(name).filter(|work| !work.here) else { return false };
         let Some(spec) = &work.spec else { return false };
         let has_creators = work.waiters.iter().any(|waiter| matches!(waiter, Waiter::Creator { .. }));
-        let (has, wants) = (record.declaration.policy.troupe, spec.policy.as_ref().and_then(|policy| policy.troupe));
+        let has = record.declaration.policy.troupe;
+        let wants = spec.policy.as_ref().and_then(|policy| policy.troupe);
         let resizes = work.intent == Intent::Create && has.is_some() && wants.is_some() && has != wants;
         record.state == NameState::Starting && has_creators || resizes
     }
@@ -210,7 +213,8 @@ impl<R, H: NameContext> NameTurn<'_, R, H> {
         let is_own = |waiter: &Waiter<R>| matches!(waiter, Waiter::Creator { from_afar: false, .. });
         let (own, others): (Vec<_>, Vec<_>) = mem::take(&mut work.waiters).into_iter().partition(is_own);
         let waits = !own.is_empty();
-        (work.waiters, work.step) = (own, NameStep::Elsewhere);
+        work.waiters = own;
+        work.step = NameStep::Elsewhere;
         others.into_iter().for_each(|waiter| self.answer(name, waiter, &Ok(placement.clone())));
         waits
     }
@@ -255,7 +259,8 @@ impl<R, H: NameContext> NameTurn<'_, R, H> {
 /// Choosing a host, and asking it to claim the name.
 impl<R, H: NameContext> NameTurn<'_, R, H> {
     fn begin_claim(&mut self, bid: Bid) {
-        let (search, now) = (self.names.next_number(), self.now);
+        let search = self.names.next_number();
+        let now = self.now;
         let Some(work) = self.work(&bid.name) else { return };
         if work.here {
             return self.claim(bid);
@@ -288,8 +293,10 @@ impl<R, H: NameContext> NameTurn<'_, R, H> {
     fn ask_host(&mut self, name: &Arc<str>, host: NodeId) {
         let request = self.names.next_number();
         let Some(work) = self.work(name) else { return };
-        (work.step, work.request) = (NameStep::Elsewhere, Some(request));
-        let (spec, intent) = (work.spec.clone(), work.intent);
+        work.step = NameStep::Elsewhere;
+        work.request = Some(request);
+        let spec = work.spec.clone();
+        let intent = work.intent;
         match spec {
             Some(spec) => self.act(NameAction::AskHost { name: name.clone(), request, host, spec, intent }),
             None => self.fail(name, no_such(name)),
@@ -387,7 +394,8 @@ impl<R, H: NameContext> NameTurn<'_, R, H> {
     }
 
     fn granted(&mut self, bid: Bid, seat: WorkerPlace, epoch: u64) {
-        let (name, type_name) = (bid.name.clone(), bid.declaration.type_name.clone());
+        let name = bid.name.clone();
+        let type_name = bid.declaration.type_name.clone();
         self.names.heard.of(epoch);
         let granted = Bid { follows: epoch, ..bid };
         if !self.host.takes_actors(seat.worker) {
@@ -489,7 +497,8 @@ impl<R, H: NameContext> NameTurn<'_, R, H> {
     }
 
     fn resolved(&mut self, name: &Arc<str>, placement: &Placement) {
-        let (place, epoch) = (placement.place, placement.epoch);
+        let place = placement.place;
+        let epoch = placement.epoch;
         self.act(NameAction::Resolved { name: name.clone(), place, epoch });
     }
 
@@ -508,7 +517,9 @@ impl<R, H: NameContext> NameTurn<'_, R, H> {
 
     /// Fails the creators whose deadline has passed. The operation on the name continues.
     pub(super) fn expire_creators(&mut self) {
-        let (now, is_alone, mut late) = (self.now, self.host.is_alone(), Vec::new());
+        let now = self.now;
+        let is_alone = self.host.is_alone();
+        let mut late = Vec::new();
         for (name, work) in &mut self.names.work {
             let is_late = |waiter: &Waiter<R>| matches!(waiter, Waiter::Creator { until, .. } if *until <= now);
             if work.waiters.iter().any(is_late) {

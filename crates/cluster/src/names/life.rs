@@ -93,7 +93,8 @@ impl<R, H: NameContext> NameTurn<'_, R, H> {
 
     /// Claims the name under a new epoch, because the actor was lost with its worker or must restart after a failure.
     pub(super) fn again(&mut self, bid: Bid, after: RestartCause) {
-        let (name, epoch) = (bid.name.clone(), bid.follows);
+        let name = bid.name.clone();
+        let epoch = bid.follows;
         self.names.held.remove(&name);
         self.act(NameAction::Unresolved { name: name.clone(), epoch });
         self.step_or_new(&name, NameStep::Claiming);
@@ -132,7 +133,8 @@ impl<R, H: NameContext> NameTurn<'_, R, H> {
     /// Releases the name of an actor that was stopped because this host no longer meets its requirements. The name moves to a host that
     /// does, as soon as there is one.
     pub(super) fn unfit(&mut self, bid: Bid) {
-        let (name, epoch) = (bid.name.clone(), bid.follows);
+        let name = bid.name.clone();
+        let epoch = bid.follows;
         self.names.held.remove(&name);
         self.act(NameAction::Unresolved { name: name.clone(), epoch });
         self.step_or_new(&name, NameStep::Releasing);
@@ -182,7 +184,8 @@ impl<R, H: NameContext> NameTurn<'_, R, H> {
                 telling.remove();
             }
         }
-        let (is_logged, is_done) = (answer.is_ok(), answer == Ok(Answer::Done));
+        let is_logged = answer.is_ok();
+        let is_done = answer == Ok(Answer::Done);
         if answer.is_err_and(|why| why.reason == Reason::NoQuorum) {
             self.tell_later(&name, command);
         }
@@ -202,7 +205,8 @@ impl<R, H: NameContext> NameTurn<'_, R, H> {
             self.names.work.remove(name);
             return;
         }
-        (work.since, work.tries) = (now, 0);
+        work.since = now;
+        work.tries = 0;
         self.read(name, true);
     }
 
@@ -214,7 +218,9 @@ impl<R, H: NameContext> NameTurn<'_, R, H> {
         }
         let spec = Bid { name: name.clone(), declaration, follows: 0 }.spec();
         work.spec = Some(spec);
-        (work.intent, work.here, work.revives) = (work.intent.max(Intent::Start), false, false);
+        work.intent = work.intent.max(Intent::Start);
+        work.here = false;
+        work.revives = false;
         self.read(name, true);
     }
 

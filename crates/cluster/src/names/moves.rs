@@ -11,7 +11,8 @@ use std::sync::Arc;
 
 impl<R, H: NameContext> NameTurn<'_, R, H> {
     pub(super) fn leaves(&mut self, bid: Bid, to: NodeId) {
-        let (name, epoch) = (bid.name.clone(), bid.follows);
+        let name = bid.name.clone();
+        let epoch = bid.follows;
         self.names.held.remove(&name);
         self.names.forget_failures(&name);
         self.act(NameAction::Unresolved { name: name.clone(), epoch });

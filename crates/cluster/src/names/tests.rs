@@ -101,7 +101,8 @@ impl NameContext for Site {
         false
     }
     fn placement(&self, serial: Serial) -> Option<Placement> {
-        let (actor, place) = (self.actors.get(&serial)?, self.place(serial));
+        let actor = self.actors.get(&serial)?;
+        let place = self.place(serial);
         let address = address_of(&actor.bid.name, place, actor.epoch);
         let placed = Placed { address, created: false, host: self.name_of(self.node) };
         Some(Placement { placed, place, epoch: actor.epoch })
@@ -163,7 +164,9 @@ impl World {
         }
         let site = |node| Site { node: NodeId(node), copy: directory.clone(), actors: BTreeMap::new(), next: 1 };
         let sites = (1..=3).map(|node| (Names::default(), site(node))).collect();
-        let (now, pending, answers) = (Time::ZERO + Duration::from_secs(9), Vec::new(), Vec::new());
+        let now = Time::ZERO + Duration::from_secs(9);
+        let pending = Vec::new();
+        let answers = Vec::new();
         Self { directory, sites, now, pending, answers, requests: 0, random }
     }
 
@@ -180,8 +183,10 @@ impl World {
 
     /// Starts a random event: a name is requested, an actor stops, a worker is lost, or a local view is updated.
     fn begin(&mut self) {
-        let (at, name) = (self.below(3), named(["t.actor/a", "t.actor/b", "c"][self.below(3)]));
-        let (now, actors) = (self.now, &mut self.sites[at].1.actors);
+        let at = self.below(3);
+        let name = named(["t.actor/a", "t.actor/b", "c"][self.below(3)]);
+        let now = self.now;
+        let actors = &mut self.sites[at].1.actors;
         let living = actors.iter().find(|(_, actor)| actor.lives).map(|(serial, _)| *serial);
         match (self.random >> 40) % 11 {
             0..=4 => {
@@ -192,11 +197,12 @@ impl World {
             5 => self.happens(at, NameEvent::Missed { name, starts: true, stale: false }),
             6 => {
                 if let Some((serial, actor)) = living.and_then(|serial| actors.remove_entry(&serial)) {
-                    let (name, epoch) = (actor.bid.name, actor.epoch);
+                    let name = actor.bid.name;
+                    let epoch = actor.epoch;
                     self.happens(at, NameEvent::Stopping { name: name.clone(), serial, epoch });
                     self.pending.push(Pending::Happens(
                         at,
-                        NameEvent::Stopped { name, epoch, dormant: now.as_nanos() % 2 == 0 },
+                        NameEvent::Stopped { name, epoch, dormant: now.as_nanos().is_multiple_of(2) },
                     ));
                 }
             }
@@ -208,7 +214,8 @@ impl World {
             }
             8 => {
                 if let Some((serial, actor)) = living.and_then(|serial| actors.remove_entry(&serial)) {
-                    let (bid, to) = (Bid { follows: actor.epoch, ..actor.bid }, NodeId((at as u64 + 1) % 3 + 1));
+                    let bid = Bid { follows: actor.epoch, ..actor.bid };
+                    let to = NodeId((at as u64 + 1) % 3 + 1);
                     self.happens(at, NameEvent::Stopping { name: bid.name.clone(), serial, epoch: bid.follows });
                     self.happens(at, NameEvent::Leaves { bid, to });
                 }
@@ -280,7 +287,8 @@ impl World {
                 Some(NameEvent::Claimed { bid, seat: WorkerPlace { worker: WORKER, serial, spare_epochs: 0 }, answer })
             }
             NameAction::Start { bid, seat, epoch } => {
-                let (name, starts) = (bid.name.clone(), self.below(5) > 0);
+                let name = bid.name.clone();
+                let starts = self.below(5) > 0;
                 if !starts {
                     let why = Refusal { reason: Reason::StartFailed, text: "no".to_owned() };
                     return Some(NameEvent::StartFailed { name, epoch, why });
@@ -379,7 +387,8 @@ proptest! {
 fn a_free_name_is_claimed_and_started_and_its_creator_answered() {
     let mut world = World::new(1);
     let (names, site) = &mut world.sites[0];
-    let (now, name) = (world.now, named("n"));
+    let now = world.now;
+    let name = named("n");
     let mut handle = |site: &Site, event| names.handle(site, now, event);
     let reply = To::Creator(0);
     let chooses = handle(site, NameEvent::Create { name: name.clone(), spec: spec("n"), reply });

@@ -140,7 +140,8 @@ pub fn combine(mut problems: Vec<Problem>) -> Vec<Problem> {
     let order = |problem: &Problem| if is_loss(problem) { UnixMillis::MAX - problem.since } else { problem.since };
     // Of two reports about the same work, the longer one knows why the actor does not start.
     problems.sort_by_key(|it| (it.severity, it.kind, order(it), std::cmp::Reverse(it.cause.len())));
-    let (mut seen, mut counts) = (BTreeSet::new(), BTreeMap::<_, usize>::new());
+    let mut seen = BTreeSet::new();
+    let mut counts = BTreeMap::<_, usize>::new();
     problems.retain(|problem| {
         seen.insert((problem.kind, if is_loss(problem) { problem.cause.clone() } else { problem.subject.clone() }))
             && *counts.entry(problem.kind).and_modify(|count| *count += 1).or_insert(1) <= PROBLEMS_PER_KIND_MAX

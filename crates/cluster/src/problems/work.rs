@@ -30,7 +30,9 @@ fn delivery(name: &str, record: &WorkflowRecord, wake_error: Option<&str>) -> Op
         Some(error) => ("stuck", error),
         None => ("late", "no outcome is saved yet. One of the two is slow, is busy or restarts"),
     };
-    let (message, to, others) = (&message.name, delivery.receiver(), and_more(record.open_deliveries() - 1));
+    let message = &message.name;
+    let to = delivery.receiver();
+    let others = and_more(record.open_deliveries() - 1);
     let cause = format!("the delivery of {message} from {name} to {to} is {status}{others}: {why}");
     let remedy = if delivery.has_hook_failed && wake_error.is_none() {
         let actor = quoted(name);
@@ -101,7 +103,8 @@ fn task(name: &str, record: &WorkflowRecord, wake_error: Option<&str>) -> Option
     let is_stuck = |task: &StoredTask| wake_error.is_some() || task.delays.max(task.crashes) >= STUCK_TASK_DELAYS;
     let stuck = record.tasks.iter().filter(|(_, task)| is_stuck(task));
     let (key, task) = stuck.clone().min_by_key(|(_, task)| (task.result().is_some(), task.made_at))?;
-    let (attempts, others) = (many(task.attempts as usize, "attempt"), and_more(stuck.count() - 1));
+    let attempts = many(task.attempts as usize, "attempt");
+    let others = and_more(stuck.count() - 1);
     let why = wake_error.or(task.error.as_deref())?;
     let status = if task.has_failed() { "has failed" } else { "is stuck" };
     let skipped = match task.skipped_runs {
@@ -155,7 +158,8 @@ fn remedy(name: &str, command: &str, item: &str, can_run: bool) -> String {
 
 /// Returns what an operator can do about stuck work. The command that gives it up needs an actor that can run.
 fn next_step(name: &str, command: &str, item: &str, can_run: bool) -> String {
-    let (actor, item) = (quoted(name), quoted(item));
+    let actor = quoted(name);
+    let item = quoted(item);
     let separator = if item.trim_start_matches('\'').starts_with('-') { " --" } else { "" };
     match can_run {
         true => format!("See `odeon inspect {actor}`, or give up with `odeon {command} {actor}{separator} {item}`"),
@@ -176,8 +180,8 @@ mod tests {
     #[test]
     fn work_is_reported_with_its_age_and_cause_once_it_is_old_enough() {
         let value = StoredValue { fingerprint: 1, bytes: vec![0].into() };
-        let (mut record, message) =
-            (WorkflowRecord::default(), StoredMessage { name: "Pay".into(), type_id: 1, value });
+        let mut record = WorkflowRecord::default();
+        let message = StoredMessage { name: "Pay".into(), type_id: 1, value };
         let delivery = Delivery::new(Address::named("t/b", true), true, message.clone(), 1000);
         record.outbox.insert(DeliveryId { epoch: 2, number: 3 }, Delivery { error: Some("full".into()), ..delivery });
         reminders::set(&mut record, "it's".into(), message, (2000, 0), false);
@@ -197,7 +201,8 @@ mod tests {
         let value = StoredValue { fingerprint: 1, bytes: vec![0].into() };
         let message = StoredMessage { name: "Charge".into(), type_id: 1, value };
         let advises_cancelling = |outcome| {
-            let (mut record, new) = (WorkflowRecord::default(), StoredTask::new(TaskId(1), message.clone(), 0));
+            let mut record = WorkflowRecord::default();
+            let new = StoredTask::new(TaskId(1), message.clone(), 0);
             record.tasks.insert("k".into(), StoredTask { delays: 3, error: Some("no".into()), outcome, ..new });
             task("t/a", &record, None).unwrap().remedy.contains("tasks cancel")
         };

@@ -151,7 +151,8 @@ impl LoadBalancer {
         if now < self.next_round {
             return false;
         }
-        (self.next_round, self.rounds) = (now + ROUND_INTERVAL, self.rounds + 1);
+        self.next_round = now + ROUND_INTERVAL;
+        self.rounds += 1;
         let hot: BTreeSet<_> = self.window.hot_actors(now).into_keys().filter_map(name_of).collect_tree();
         self.staying.retain(|name, until| now < *until || hot.contains(name));
         let is_busy = self.work(now) >= BUSY_WORK;
@@ -175,7 +176,8 @@ impl LoadBalancer {
     pub fn plan(&self, me: NodeId, survey: &LoadSurvey, reported: &BTreeMap<NodeId, u64>, now: Time) -> LoadPlan {
         let mut before = reported.clone();
         before.insert(me, self.work(now));
-        let (mut after, mut plan) = (before.clone(), LoadPlan::new());
+        let mut after = before.clone();
+        let mut plan = LoadPlan::new();
         let may_move = |actor: &&HotActor| now >= self.stale_until && !self.stays(actor, now);
         let mut actors: Vec<_> = survey.actors.iter().filter(may_move).collect();
         actors.sort_by_key(|actor| Reverse(actor.work));
@@ -190,7 +192,9 @@ impl LoadBalancer {
             moves.serials.push(actor.serial);
             moves.offer.names.push(actor.name.clone());
             moves.offer.work = moves.offer.work.saturating_add(actor.work);
-            (moves.offer.seen, moves.excess, room) = (reported.get(&to).copied().unwrap_or(0), excess, room - 1);
+            moves.offer.seen = reported.get(&to).copied().unwrap_or(0);
+            moves.excess = excess;
+            room -= 1;
         }
         plan
     }
@@ -232,7 +236,8 @@ impl LoadBalancer {
 
     /// Records that a plan is being offered. The next one waits until the work has been measured again.
     pub fn begin(&mut self, now: Time) {
-        (self.stale_until, self.was_uneven) = (now + WINDOW, false);
+        self.stale_until = now + WINDOW;
+        self.was_uneven = false;
     }
 
     /// Records that a target has accepted an offer. An actor that then declines to move is not offered again at once.

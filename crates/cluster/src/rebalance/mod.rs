@@ -136,9 +136,11 @@ impl Rebalancer {
         self.handled = survey.candidates.iter().filter_map(|actor| Some((actor.serial, actor.handled?))).collect_tree();
         moves.truncate((BATCH_MIN << self.rounds_with_moves.min(8)).min(BATCH_MAX));
         if !moves.is_empty() {
-            (self.rounds_with_moves, self.rounds_without) = (self.rounds_with_moves.saturating_add(1), 0);
+            self.rounds_with_moves = self.rounds_with_moves.saturating_add(1);
+            self.rounds_without = 0;
         } else if has_settled {
-            (self.rounds_with_moves, self.rounds_without) = (0, self.rounds_without.saturating_add(1));
+            self.rounds_with_moves = 0;
+            self.rounds_without = self.rounds_without.saturating_add(1);
         }
         moves
     }
@@ -152,7 +154,8 @@ impl Rebalancer {
             let before = self.handled.get(&actor.serial).copied().unwrap_or(0);
             actor.handled.map(|handled| handled.saturating_sub(before))
         });
-        let (mut moves, mut given) = (Vec::new(), BTreeMap::<NodeId, u64>::new());
+        let mut moves = Vec::new();
+        let mut given = BTreeMap::<NodeId, u64>::new();
         for actor in candidates {
             let Some((quotas, _)) = quotas.get(actor.kind).filter(|(_, most)| (moves.len() as u64) < *most) else {
                 continue;

@@ -30,7 +30,9 @@ pub(super) fn quotas(me: NodeId, hosts: &[HostShare]) -> (BTreeMap<NodeId, u64>,
     let sum_of = |is_counted: &dyn Fn(NodeId) -> bool| -> u128 {
         hosts.iter().filter(|host| is_counted(host.node)).map(surplus_of).sum()
     };
-    let (before, own, total) = (sum_of(&|node| node < me), sum_of(&|node| node == me), sum_of(&|_| true));
+    let before = sum_of(&|node| node < me);
+    let own = sum_of(&|node| node == me);
+    let total = sum_of(&|_| true);
     if own == 0 {
         return (BTreeMap::new(), 0);
     }

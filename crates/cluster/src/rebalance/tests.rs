@@ -24,7 +24,8 @@ fn run(hosts: &mut [HostShare], is_stale: bool) -> Vec<(u64, u64)> {
     for second in 1..60 {
         let before = hosts.to_vec();
         for (from, rebalancer) in rebalancers.iter_mut().enumerate() {
-            let (me, seen) = (hosts[from].node, if is_stale { before.clone() } else { hosts.to_vec() });
+            let me = hosts[from].node;
+            let seen = if is_stale { before.clone() } else { hosts.to_vec() };
             if !rebalancer.is_round_due(has_surplus(me, &seen), at(second)) {
                 continue;
             }
@@ -72,7 +73,8 @@ fn a_small_imbalance_moves_nothing() {
 
 #[test]
 fn deactivated_and_quiet_actors_go_first() {
-    let (mut rebalancer, mut survey) = (Rebalancer::default(), survey(&hosts(&[8, 0]), 8));
+    let mut rebalancer = Rebalancer::default();
+    let mut survey = survey(&hosts(&[8, 0]), 8);
     survey.candidates[5].handled = Some(1000);
     assert!(rebalancer.is_round_due(true, at(1)) && rebalancer.round(node(1), &survey, at(1)).is_empty());
     let handled = [Some(9), Some(9), Some(2), Some(9), Some(9), Some(1001), Some(3), None];
@@ -93,7 +95,8 @@ fn an_actor_moves_only_among_the_hosts_that_can_run_it() {
 
 #[test]
 fn a_host_that_fails_to_start_actors_is_avoided_for_longer_each_time() {
-    let (mut rebalancer, survey) = (Rebalancer::default(), survey(&hosts(&[30, 0]), 30));
+    let mut rebalancer = Rebalancer::default();
+    let survey = survey(&hosts(&[30, 0]), 30);
     for (failed, again) in [(0, 30), (30, 90)] {
         rebalancer.refused(node(2), at(failed));
         rebalancer.refused(node(2), at(failed + 1));
@@ -116,7 +119,8 @@ fn a_request_ends_unless_it_is_repeated_and_does_not_raise_the_rate() {
 
 #[test]
 fn every_host_that_gets_no_actors_has_a_reason() {
-    let (mut rebalancer, survey) = (Rebalancer::default(), survey(&hosts(&[20, 0]), 20));
+    let mut rebalancer = Rebalancer::default();
+    let survey = survey(&hosts(&[20, 0]), 20);
     let up = HostView { node: node(2), liveness: crate::Liveness::Up, ..HostView::default() };
     let cases = [
         (HostView { liveness: crate::Liveness::Suspect, ..up.clone() }, Exclusion::Unresponsive),

@@ -77,7 +77,8 @@ mod tests {
 
     #[test]
     fn only_sustained_work_counts() {
-        let (mut window, at) = (WorkWindow::default(), |second| Time::ZERO + Duration::from_secs(second));
+        let mut window = WorkWindow::default();
+        let at = |second| Time::ZERO + Duration::from_secs(second);
         for second in 0..30 {
             let burst = if second % 10 < 4 { 900_000 } else { 0 };
             let actors = vec![(Serial(1), 2000), (Serial(2), burst), (Serial(3), 100)];

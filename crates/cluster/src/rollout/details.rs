@@ -37,7 +37,8 @@ pub(super) struct Details {
 
 impl Details {
     pub(super) fn new(details: ValueDetails) -> Self {
-        let (shape, mut kinds) = (details.shape.parse(), BTreeMap::new());
+        let shape = details.shape.parse();
+        let mut kinds = BTreeMap::new();
         list_kinds(&shape, "", &mut kinds);
         Self { shape, kinds, described: details.shape, defaults: details.defaults }
     }
@@ -168,7 +169,8 @@ impl<'a> DetailScan<'a> {
         // An outbox does not record the types of its receivers.
         let deliveries = record.sent_messages().map(|(_, message)| (message, None));
         let found = own.chain(deliveries).filter_map(|(message, receiver)| {
-            let (role, shape) = (ValueRole::Message(message.type_id), record.shape_of(message)?);
+            let role = ValueRole::Message(message.type_id);
+            let shape = record.shape_of(message)?;
             let (receiver, _) =
                 self.changed.iter().find(|of| of.1 == role && receiver.is_none_or(|name| name == of.0))?;
             let check =
@@ -211,8 +213,8 @@ pub(super) fn check_fields(worker: &WorkerSchema, type_name: &str, fields: &[Sav
         Route::Direct => ValueRole::State,
         Route::Upgrade(index) => ValueRole::Upgrade(index),
     };
-    let (own, mut findings) =
-        (StateSchema::fields_of(worker.details(type_name, role)?.shape.clone()), Findings::default());
+    let own = StateSchema::fields_of(worker.details(type_name, role)?.shape.clone());
+    let mut findings = Findings::default();
     for ((field, written), index) in fields.iter().zip(&saved).zip(pair(&saved, &own)) {
         if let Some(own) = index.map(|index| &own[index]) {
             findings.check(own.current_name(), &written.shape, &own.shape, &field.value);

@@ -28,7 +28,8 @@ impl BuildHosts {
         let own = operators_part(requires).unwrap_or(requires);
         let Some(python) = python else { return Ok(Self { requires: own.to_owned(), warning: None }) };
         let requires = if own.trim().is_empty() { format!("({python})") } else { format!("({python}) && ({own})") };
-        let (wanted, needed) = (parse(own)?, parse(&requires)?);
+        let wanted = parse(own)?;
+        let needed = parse(&requires)?;
         let (able, lacking): (Vec<_>, Vec<_>) = hosts
             .iter()
             .filter(|host| !host.witness && host.liveness == Liveness::Up && wanted.fits(&host.capabilities))

@@ -66,7 +66,8 @@ const fn is_dropped(change: &ShapeChange) -> bool {
 
 /// Returns why the new version would skip or repeat a conversion.
 fn route_conflict(old: &Reading<'_>, new: &Reading<'_>) -> Option<&'static str> {
-    let (old_route, route) = (*old.route.as_ref().ok()?, *new.route.as_ref().ok()?);
+    let old_route = *old.route.as_ref().ok()?;
+    let route = *new.route.as_ref().ok()?;
     let is_exact = new.schema.matches(&new.saved, route);
     match (old_route, route) {
         // A rollback returns to the very type that the state still has.
@@ -100,10 +101,12 @@ fn misplaced(shapes: [&Shape; 3], path: &str, found: &mut Vec<String>) {
         }
         [Shape::Struct(saved), Shape::Struct(old), Shape::Struct(new)]
         | [Shape::Enum(saved), Shape::Enum(old), Shape::Enum(new)] => {
-            let (onward, pairs) = (pair(old, new), pair(saved, old).into_iter().zip(pair(saved, new)));
+            let onward = pair(old, new);
+            let pairs = pair(saved, old).into_iter().zip(pair(saved, new));
             for (field, pairs) in saved.iter().zip(pairs) {
                 let (Some(before), Some(after)) = pairs else { continue };
-                let (from, to) = (old[before].current_name(), new[after].current_name());
+                let from = old[before].current_name();
+                let to = new[after].current_name();
                 if onward[before] == Some(after) {
                     misplaced([&field.shape, &old[before].shape, &new[after].shape], &format!("{path}{to}."), found);
                 } else {
@@ -221,7 +224,8 @@ impl Layout {
     }
 
     fn find_new_changes(&mut self, is_purged: impl Fn(&str) -> bool) {
-        let (mut changes, old) = (Self::changes(&self.new).to_vec(), Self::changes(&self.old));
+        let mut changes = Self::changes(&self.new).to_vec();
+        let old = Self::changes(&self.old);
         let is_old = |change: &ShapeChange| match change.kind {
             ChangeKind::Added { .. } => {
                 old.iter().any(|old| old.path == change.path && matches!(old.kind, ChangeKind::Added { .. }))
@@ -314,7 +318,8 @@ impl Layout {
 
     /// Lists what happens to the stored fields that the running version does not use, or that no running version describes.
     fn list_leftovers(&mut self, new: &Reading<'_>) {
-        let (changes, mut notes) = (Self::changes(&self.new), Vec::new());
+        let changes = Self::changes(&self.new);
+        let mut notes = Vec::new();
         for (field, own) in new.saved.iter().zip(pair(&new.saved, &new.schema.own)) {
             let name = field.current_name();
             let is_dropped_again = changes.iter().any(|change| change.source == name && is_dropped(change));

@@ -147,7 +147,8 @@ struct TypeComparison<'a> {
 
 impl TypeComparison<'_> {
     fn run(&mut self, before: &TypeSchema, after: &TypeSchema) {
-        let (name, subject) = (self.name, format!("the state of {}", self.name));
+        let name = self.name;
+        let subject = format!("the state of {}", self.name);
         if let Some(alias) = after.aliases.first().filter(|alias| before.aliases.first() != Some(alias)) {
             self.plan.add(
                 Severity::Note,

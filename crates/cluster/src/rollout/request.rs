@@ -80,7 +80,8 @@ fn refusal(reason: Reason, text: String) -> Refusal {
 /// # Errors
 /// The name or the requirement is invalid, the version is unknown, no host can run it, or another rollout is running.
 pub fn respond(directory: &Directory, hosts: &[HostView], request: &Request<'_>) -> Result<Response, Refusal> {
-    let (options, name) = (request.options, &request.options.name);
+    let options = request.options;
+    let name = &request.options.name;
     if name.is_empty() || !name.chars().all(|letter| letter.is_ascii_alphanumeric() || "-_.".contains(letter)) {
         let text = format!("{name:?} is not a valid deployment name. Use letters, digits, `-`, `_` and `.`");
         return Err(refusal(Reason::Decode, text));
@@ -92,8 +93,8 @@ pub fn respond(directory: &Directory, hosts: &[HostView], request: &Request<'_>)
         ));
     }
     let record = directory.deployments().get(name).cloned().unwrap_or_default();
-    let (current, is_rollback) =
-        (record.current.clone().unwrap_or_default(), !matches!(request.target, Target::Build(_)));
+    let current = record.current.clone().unwrap_or_default();
+    let is_rollback = !matches!(request.target, Target::Build(_));
     if let Some(running) = &record.rollout {
         return interrupt(directory, request, record.attempts, running);
     }
@@ -155,12 +156,14 @@ fn interrupt(
     attempt: u64,
     running: &RolloutRecord,
 ) -> Result<Response, Refusal> {
-    let (options, name) = (request.options, &request.options.name);
+    let options = request.options;
+    let name = &request.options.name;
     let is_reverting = directory.running_entry(name).is_some_and(|entry| entry.terms.is_rollback) && !running.dry_run;
     // Running the command twice must not bring the bad version back. A rollback with a trial can be aborted like a deploy.
     let is_repeated = !options.dry_run && !options.force && (running.trial_ms == 0 || options.trial_ms.is_some());
     let follow = |what: &str| {
-        let (version, hosts) = (running.version.clone(), running.hosts.iter().map(|host| host.node).collect());
+        let version = running.version.clone();
+        let hosts = running.hosts.iter().map(|host| host.node).collect();
         let changes = vec![format!("this {what} is already running")];
         Ok(Response::Running(attempt, Announcement { version, hosts, changes, ..Announcement::default() }))
     };
@@ -287,7 +290,8 @@ fn stranded(directory: &Directory, types: &DeployedTypes, hosts: &[&HostView]) -
     let mut has_host = BTreeMap::new();
     let names =
         directory.names().filter(|record| types.contains_key(&*record.declaration.type_name)).filter(|record| {
-            let (on, requires) = (&record.declaration.on, &record.declaration.policy.requires);
+            let on = &record.declaration.on;
+            let requires = &record.declaration.policy.requires;
             !*has_host.entry((on, requires)).or_insert_with(|| {
                 let requires = requires.parse::<Requirement>();
                 let is_named =
@@ -323,7 +327,8 @@ fn over(before: WorkerSettings, request: DeployRequest) -> WorkerSettings {
 }
 
 fn differences(old: &WorkerVersion, new: &WorkerVersion) -> Vec<String> {
-    let (had, has) = (&old.settings, &new.settings);
+    let had = &old.settings;
+    let has = &new.settings;
     let all = [
         (
             old.build != new.build,

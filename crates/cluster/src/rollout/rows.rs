@@ -63,7 +63,8 @@ pub(super) struct RowFindings {
 
 impl RowScan<'_> {
     pub(super) async fn run(&self, findings: &mut RowFindings) -> Result<(), Refusal> {
-        let (mut pending, mut layouts) = (self.pending(), BTreeMap::new());
+        let mut pending = self.pending();
+        let mut layouts = BTreeMap::new();
         let mut walk = TableWalk::new(self.pages, self.table, KeyRange::default());
         while !pending.is_empty() {
             let rows = match walk.next_rows().await {

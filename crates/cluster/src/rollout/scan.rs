@@ -81,7 +81,8 @@ impl<'a> StateScan<'a> {
     /// Begins a scan. `is_mixed` means that other versions than `old` may have written states recently.
     #[must_use]
     pub fn new(old: Option<&'a WorkerSchema>, new: &'a WorkerSchema, is_mixed: bool) -> Self {
-        let (mut state_types, mut args_types) = (BTreeSet::new(), BTreeSet::new());
+        let mut state_types = BTreeSet::new();
+        let mut args_types = BTreeSet::new();
         for (name, after) in &new.types {
             let before = old.and_then(|old| old.types.get(name)).filter(|_| !is_mixed);
             if after.state.is_some() && before.is_none_or(|before| before.described_state != after.described_state) {
@@ -183,7 +184,8 @@ impl<'a> StateScan<'a> {
     /// # Errors
     /// Fails if the store fails.
     pub async fn check_tables(&mut self, pages: &Pages, state: &[u8]) -> Result<(), Refusal> {
-        let (type_name, mut findings) = (&*pages.type_name, RowFindings::default());
+        let type_name = &*pages.type_name;
+        let mut findings = RowFindings::default();
         if !self.state_types.contains(type_name) && !self.details.has_changed_state(type_name) {
             return Ok(());
         }
@@ -213,7 +215,8 @@ impl<'a> StateScan<'a> {
     }
 
     fn check(&mut self, name: &str, key: (String, bool, Vec<SavedField>), values: &[Vec<u8>]) {
-        let (type_name, is_state) = (key.0.clone(), key.1);
+        let type_name = key.0.clone();
+        let is_state = key.1;
         if !self.layouts.contains_key(&key) {
             if self.layouts.len() >= LAYOUTS_MAX {
                 self.layouts.clear();

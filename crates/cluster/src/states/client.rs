@@ -484,7 +484,8 @@ impl<R> ClientTurn<'_, R> {
     }
 
     fn send(&mut self) {
-        let (client, now) = (&mut *self.client, self.now);
+        let client = &mut *self.client;
+        let now = self.now;
         if client.number == 0 && client.is_busy() && client.wanted.is_none_or(|when| now.since(when) >= WANT_AGAIN) {
             client.wanted = Some(now);
             self.actions.push(ClientAction::Want);
@@ -516,10 +517,13 @@ impl<R> ClientTurn<'_, R> {
     }
 
     fn send_batch(&mut self, copy: NodeId) {
-        let (client, now) = (&mut *self.client, self.now);
+        let client = &mut *self.client;
+        let now = self.now;
         let is_free = |way: &&mut CopyWay| way.under_way.is_none() && way.rests_until <= now;
         let Some(way) = client.ways.get_mut(&copy).filter(is_free) else { return };
-        let (mut asked, mut requests, mut bytes) = (Vec::new(), Vec::new(), 0);
+        let mut asked = Vec::new();
+        let mut requests = Vec::new();
+        let mut bytes = 0;
         let mut paused = VecDeque::new();
         if client.loaded_bytes >= STATES_LOADING_BYTES {
             let has_begun = |id: &u64| client.requests.get(id).is_none_or(|asked| asked.loaded_bytes > 0);

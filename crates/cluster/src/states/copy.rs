@@ -134,7 +134,8 @@ pub trait StateTable {
     /// # Errors
     /// Fails if the storage cannot be read or written.
     fn take_over(&mut self, name: &str, other: &StateRecord) -> Result<(), Self::Error> {
-        let (record, found) = (self.record(name)?, CopyRecord::from(other));
+        let record = self.record(name)?;
+        let found = CopyRecord::from(other);
         if found.promised > record.promised {
             self.promise(name, found.promised)?;
         }

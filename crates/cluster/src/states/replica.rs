@@ -101,7 +101,8 @@ impl ReplicaMark {
     /// Returns the mark that the replica has under this directory, and what must happen to its data first.
     #[must_use]
     pub fn follow(self, view: &ReplicaView, me: NodeId) -> (Self, Cleanup) {
-        let (copies, generation) = (&view.copies, &view.record.generation);
+        let copies = &view.copies;
+        let generation = &view.record.generation;
         if !view.has(me) {
             let condition = if self.condition == Condition::Complete { Condition::Outdated } else { self.condition };
             return (Self { condition, ..self }, Cleanup::None);

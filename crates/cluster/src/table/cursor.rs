@@ -49,7 +49,8 @@ impl<'a> Cursor<'a> {
             let pages = read_pages(source, table, slice::from_ref(&subtree)).await?;
             self.pending.pop();
             let Page::Branch(children) = &*pages[0] else { return Ok(Some(self.rows(&subtree.keys, pages[0].rows()))) };
-            let (start, all) = (self.pending.len(), (0..children.len()).map(|index| subtree.child(children, index)));
+            let start = self.pending.len();
+            let all = (0..children.len()).map(|index| subtree.child(children, index));
             self.pending.extend(all.filter(|child| !child.keys.intersection(&self.range).is_empty()));
             if self.order == Order::Ascending {
                 self.pending[start..].reverse();
@@ -87,7 +88,9 @@ pub async fn read_batch(
     order: Order,
     most: usize,
 ) -> Result<Vec<(Key, Row)>, TableError> {
-    let (mut cursor, mut batch, mut bytes) = (Cursor::new(root, rest.clone(), order), Vec::new(), 0);
+    let mut cursor = Cursor::new(root, rest.clone(), order);
+    let mut batch = Vec::new();
+    let mut bytes = 0;
     while batch.len() < most && bytes < TABLE_BATCH_BYTES {
         let rows = match cursor.next_rows(source).await {
             Ok(Some(rows)) => rows,

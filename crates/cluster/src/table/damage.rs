@@ -9,7 +9,8 @@ use std::sync::Arc;
 /// # Errors
 /// Fails if the store fails.
 pub async fn points_to(source: &impl PageSource, tree: &Tree, wanted: &PagePointer) -> Result<bool, Refusal> {
-    let (mut pending, mut found) = (Vec::new(), Vec::from_iter(tree.top));
+    let mut pending = Vec::new();
+    let mut found = Vec::from_iter(tree.top);
     while !found.contains(wanted) {
         pending.extend(found.drain(..).filter(|pointer| pointer.height > wanted.height));
         if pending.is_empty() {

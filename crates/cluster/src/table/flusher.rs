@@ -85,7 +85,8 @@ impl Flusher {
 
     /// Keeps the outcome of the running flush for the next poll. It may be called during a handler.
     pub fn finish(&mut self, outcome: FlushOutcome) {
-        (self.is_running, self.outcome) = (false, Some(outcome));
+        self.is_running = false;
+        self.outcome = Some(outcome);
     }
 
     /// Returns the next action, given all tables of the actor. It may be called only between two handlers (TB-5).

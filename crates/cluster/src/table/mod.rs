@@ -114,7 +114,8 @@ fn merge<'a>(
     rows: impl Iterator<Item = &'a (Key, Row)>,
     changes: impl Iterator<Item = (&'a Key, &'a Option<Row>)>,
 ) -> Vec<(Key, Row)> {
-    let (mut rows, mut merged) = (rows.peekable(), Vec::new());
+    let mut rows = rows.peekable();
+    let mut merged = Vec::new();
     for (key, row) in changes {
         merged.extend(std::iter::from_fn(|| rows.next_if(|(stored, _)| stored < key)).cloned());
         rows.next_if(|(stored, _)| stored == key);

@@ -76,7 +76,8 @@ impl Paths {
     /// Keeps the pages of one level, and returns those that the keys need on the next level.
     fn descend(&mut self, level: Vec<Subtree>, pages: Vec<Arc<Page>>, keys: &[&Key]) -> Vec<Subtree> {
         let end_of = |subtree: &Subtree| keys.partition_point(|key| subtree.keys.end.iter().all(|end| *key < end));
-        let (mut next, mut done) = (Vec::new(), 0);
+        let mut next = Vec::new();
+        let mut done = 0;
         for (subtree, page) in level.into_iter().zip(pages) {
             while subtree.pointer.height > 0 && done < end_of(&subtree).min(self.covered) {
                 let child = subtree.child(page.children(), child_index(page.children(), keys[done]));
@@ -99,7 +100,8 @@ impl Paths {
     /// Returns the number of stored rows below a covered key, and the stored row of that key.
     pub(super) fn find(&self, key: &Key) -> (u64, Option<&Row>) {
         let Some(top) = &self.top else { return (0, None) };
-        let (mut page, mut below) = (self.page(top), 0);
+        let mut page = self.page(top);
+        let mut below = 0;
         while let Page::Branch(children) = page {
             let index = child_index(children, key);
             below += children[..index].iter().map(|child| child.pointer.rows).sum::<u64>();

@@ -91,10 +91,13 @@ impl Rewrite<'_> {
     /// Replaces each run of changed pages among `children`.
     fn update(&mut self, children: &[Child], changes: &[Change], position: Position) -> Vec<Child> {
         let index_of = |(key, _): &Change| child_index(children, key);
-        let (mut updated, mut done) = (Vec::new(), 0);
+        let mut updated = Vec::new();
+        let mut done = 0;
         for run in changes.chunk_by(|one, next| index_of(next) <= index_of(one) + 1) {
-            let (start, end) = (index_of(&run[0]), index_of(&run[run.len() - 1]) + 1);
-            let (is_first, is_last) = (position.is_first && start == 0, position.is_last && end == children.len());
+            let start = index_of(&run[0]);
+            let end = index_of(&run[run.len() - 1]) + 1;
+            let is_first = position.is_first && start == 0;
+            let is_last = position.is_last && end == children.len();
             updated.extend_from_slice(&children[done..start]);
             updated.extend(self.replace(&children[start..end], run, Position { is_first, is_last }));
             done = end;
@@ -132,7 +135,9 @@ fn divide<T>(entries: Vec<T>, size: impl Fn(&T) -> usize, limit: usize, current:
     let count = current.clamp(total.div_ceil(limit), (SPARSE * total).div_ceil(limit)).max(1);
     // A table that grows at its end leaves nearly full pages behind, because appends do not return to them.
     let target = if is_last && count > current { limit - limit / 16 } else { total.div_ceil(count) };
-    let (mut pages, mut offset, mut previous) = (Vec::<Vec<T>>::new(), 0, 0);
+    let mut pages = Vec::<Vec<T>>::new();
+    let mut offset = 0;
+    let mut previous = 0;
     for entry in entries {
         // The middle of an entry decides, so a very large row gets a page of its own.
         let number = (offset + size(&entry) / 2) / target;

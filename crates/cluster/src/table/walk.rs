@@ -44,7 +44,8 @@ impl<'a> TableWalk<'a> {
     /// # Errors
     /// Fails if the store fails.
     pub async fn check(mut self) -> Result<(usize, Vec<Damage>), TableError> {
-        let (mut count, mut lost) = (0, Vec::new());
+        let mut count = 0;
+        let mut lost = Vec::new();
         loop {
             match self.next_rows().await {
                 Ok(rows) if rows.is_empty() => return Ok((count, lost)),

@@ -116,7 +116,8 @@ mod tests {
 
     #[test]
     fn a_full_table_takes_a_new_topic_after_another_has_ended() {
-        let (mut table, [one, two]) = (TopicTable::default(), [1, 2].map(WorkerId));
+        let mut table = TopicTable::default();
+        let [one, two] = [1, 2].map(WorkerId);
         let [first, second] = ["first", "second"].map(Arc::<str>::from);
         // Subscribing to each of these would take seconds.
         table.processes.by_topic =

@@ -34,8 +34,11 @@ fn name(topic: u8) -> Arc<str> {
 proptest! {
     #[test]
     fn a_peer_that_counts_as_informed_has_the_subscription(steps in prop::collection::vec(step(), 0..60)) {
-        let (mut announcer, mut table, mut boot) = (Announcer::default(), TopicTable::default(), 1);
-        let (mut subscribed, mut late) = (BTreeSet::new(), Vec::<TopicChanges>::new());
+        let mut announcer = Announcer::default();
+        let mut table = TopicTable::default();
+        let mut boot = 1;
+        let mut subscribed = BTreeSet::new();
+        let mut late = Vec::<TopicChanges>::new();
         for step in steps.into_iter().chain([Step::Deliver]) {
             announcer.set_peers(&[(PEER, Boot(boot))].into());
             match step {
@@ -51,7 +54,8 @@ proptest! {
                 Step::DeliverLate(at) if at < late.len() => table.apply(ME, &late.remove(at)),
                 Step::DeliverLate(_) => {}
                 Step::RestartPeer => {
-                    (table, boot) = (TopicTable::default(), boot + 1);
+                    table = TopicTable::default();
+                    boot += 1;
                     announcer.set_peers(&[(PEER, Boot(boot))].into());
                 }
             }
@@ -67,7 +71,8 @@ proptest! {
 
 #[test]
 fn a_topic_ends_on_a_host_with_its_last_process() {
-    let (mut table, [one, two]) = (TopicTable::default(), [1, 2].map(WorkerId));
+    let mut table = TopicTable::default();
+    let [one, two] = [1, 2].map(WorkerId);
     for (process, topic) in [(one, 1), (one, 2), (two, 2), (two, 3)] {
         table.subscribe(process, &name(topic)).unwrap();
     }

@@ -81,9 +81,11 @@ impl Keeper {
     /// Adds a troupe without members at `place`.
     pub fn keep(&mut self, place: Direct, spec: Spec, policy: &Policy, name: Option<Arc<str>>) {
         let (max, idle) = sizes_of(policy.troupe.unwrap_or(Troupe { max: 1, idle: 1 }));
-        let (member, parent) = (Policy { troupe: None, ..policy.clone() }, spec.parent);
+        let member = Policy { troupe: None, ..policy.clone() };
+        let parent = spec.parent;
         let spec = Spec { policy: Some(member), parent: place, global_name: None, ..spec };
-        let (members, early) = (Vec::new(), Vec::new());
+        let members = Vec::new();
+        let early = Vec::new();
         self.kept.insert(
             place.serial,
             KeptTroupe {
@@ -315,7 +317,8 @@ mod tests {
     }
 
     fn keep(keeper: &mut Keeper, max: u32, idle: u32) -> Serial {
-        let (serial, policy) = (keeper.next_id(), Policy { troupe: Some(Troupe { max, idle }), ..Policy::default() });
+        let serial = keeper.next_id();
+        let policy = Policy { troupe: Some(Troupe { max, idle }), ..Policy::default() };
         keeper.keep(place(serial.0), by_key("t/key").unwrap(), &policy, None);
         serial
     }
@@ -364,7 +367,8 @@ mod tests {
 
     #[test]
     fn idle_members_retire_except_the_last() {
-        let (mut troupe, idle_for) = (troupe(3, 0), Duration::from_secs(30));
+        let mut troupe = troupe(3, 0);
+        let idle_for = Duration::from_secs(30);
         (1..=3).for_each(|serial| add(&mut troupe, place(serial)));
         troupe.note_used(&[place(2), place(3)], START + idle_for / 2);
         assert_eq!(troupe.retire(idle_for, START + idle_for), [place(1)]);

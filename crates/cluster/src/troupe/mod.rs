@@ -36,12 +36,14 @@ pub struct TroupeMember {
 #[must_use]
 pub fn pick(members: &[TroupeMember], own: NodeId, random: u64) -> Option<Direct> {
     let better = |at_home: bool| {
-        let (mut best, mut ties) = (None::<&TroupeMember>, 0);
+        let mut best = None::<&TroupeMember>;
+        let mut ties = 0;
         for member in members.iter().filter(|member| (member.place.node == own) == at_home) {
             ties = if best.is_some_and(|best| best.queue == member.queue) { ties + 1 } else { 1 };
             // Ties are broken uniformly at random, so that agents with the same view do not all pick the same member.
             if best.is_none_or(|best| member.queue < best.queue) {
-                (best, ties) = (Some(member), 1);
+                best = Some(member);
+                ties = 1;
             } else if ties > 1 && mix(random.wrapping_add(ties)).is_multiple_of(ties) {
                 best = Some(member);
             }
@@ -106,7 +108,8 @@ mod tests {
         };
         let mut shares = [0; 8];
         for key in 0..8000 {
-            let (before, after) = (member_of(7, key), member_of(8, key));
+            let before = member_of(7, key);
+            let after = member_of(8, key);
             assert!(after == before || after == 7, "{key} moved from {before} to {after}");
             shares[after as usize] += 1;
         }

@@ -23,13 +23,15 @@ pub(super) fn group(zones: &str) -> VoterGroup {
 
 impl VoterGroup {
     fn with(mut self, voters: impl IntoIterator<Item = u64>, stand_bys: impl IntoIterator<Item = u64>) -> Self {
-        (self.voters, self.stand_bys) = (vec![nodes(voters)], nodes(stand_bys));
+        self.voters = vec![nodes(voters)];
+        self.stand_bys = nodes(stand_bys);
         self
     }
 
     fn silent(mut self, number: u64, silent: Duration) -> Self {
         let host = self.hosts.get_mut(&node(number)).unwrap();
-        (host.silent, host.heard) = (silent, Some(HOUR + silent));
+        host.silent = silent;
+        host.heard = Some(HOUR + silent);
         self
     }
 

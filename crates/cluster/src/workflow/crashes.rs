@@ -75,7 +75,8 @@ mod tests {
 
     #[test]
     fn only_a_late_reminder_is_announced_and_its_outcome_removes_the_note() {
-        let (mut record, late) = (due_at(100), after(100, LATE_AFTER));
+        let mut record = due_at(100);
+        let late = after(100, LATE_AFTER);
         assert_eq!(
             [late - 1, late, late].map(|now| announce_reminder(&mut record, now)),
             [None, Some("r".into()), None]
@@ -87,7 +88,8 @@ mod tests {
 
     #[test]
     fn a_stop_before_the_attempt_is_not_a_failure() {
-        let (mut record, now) = (due_at(0), after(0, LATE_AFTER));
+        let mut record = due_at(0);
+        let now = after(0, LATE_AFTER);
         assert!(announce_reminder(&mut record, now).is_some());
         withdraw_reminders(&mut record);
         assert!(!fail_unfinished_reminders(&mut record, "t/a", now));
@@ -96,7 +98,8 @@ mod tests {
 
     #[test]
     fn a_reminder_that_always_crashes_backs_off() {
-        let (mut record, mut now) = (due_at(0), after(0, LATE_AFTER));
+        let mut record = due_at(0);
+        let mut now = after(0, LATE_AFTER);
         assert!(announce_reminder(&mut record, now).is_some() && fail_unfinished_reminders(&mut record, "t/a", now));
         assert_eq!(reminders::next(&record), Some(0), "it keeps its place after one interruption");
         for longest in [5, 10, 20, 40, 80, 160, 320, 600, 600] {

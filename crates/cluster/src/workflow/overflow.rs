@@ -51,7 +51,8 @@ impl OverflowWriter {
             (*self, *root) = Default::default();
             return Self::forget_changes(outbox, receipts);
         }
-        let (taken, added) = (mem::take(&mut backlog.taken), backlog.added.take());
+        let taken = mem::take(&mut backlog.taken);
+        let added = backlog.added.take();
         for key in mem::take(&mut receipts.changed) {
             let receipt = receipts.overflow.get(&key).map(encode);
             set(root, &OverflowKey::Receipt(key.0, key.1), receipt);
@@ -172,7 +173,8 @@ pub async fn with_backlog(pages: &Pages, state: &[u8]) -> Result<Option<Vec<u8>>
     let Some(Ok(table)) = StoredTable::overflow(state) else { return Ok(None) };
     let record = WorkflowRecord::of_state(state).ok().flatten();
     let Some(mut record) = record.filter(|record| record.overflow.deliveries > 0) else { return Ok(None) };
-    let (mut walk, mut reader) = (TableWalk::new(pages, &table, KeyRange::default()), OverflowReader::default());
+    let mut walk = TableWalk::new(pages, &table, KeyRange::default());
+    let mut reader = OverflowReader::default();
     // The receipts follow the batches.
     while reader.receipts.is_empty() {
         match walk.next_rows().await {

@@ -128,7 +128,8 @@ impl Receipts {
         deliveries: &[(DeliveryId, bool)],
         now: UnixMillis,
     ) {
-        let (expires_at, mut has_new_marks) = (after(now, DELIVERY_LINGERS), false);
+        let expires_at = after(now, DELIVERY_LINGERS);
+        let mut has_new_marks = false;
         for (id, is_in_doubt) in deliveries {
             let key = (sender.clone(), *id);
             match self.change(record, &key).get_mut(&key) {

@@ -127,7 +127,9 @@ mod tests {
 
     #[test]
     fn a_failing_reminder_is_retried_with_backoff_and_then_returns_to_its_schedule() {
-        let (mut record, mut now, mut delays) = (with(0, 3_600_000), 0, Vec::new());
+        let mut record = with(0, 3_600_000);
+        let mut now = 0;
+        let mut delays = Vec::new();
         for _ in 0..12 {
             let (key, reminder) = take_due(&mut record, now).unwrap();
             fail(&mut record, key, reminder, "no", now);
@@ -141,7 +143,8 @@ mod tests {
 
     #[test]
     fn an_actor_never_expires_early_and_few_messages_change_its_record() {
-        let (mut record, expire) = (WorkflowRecord::default(), Duration::from_secs(100));
+        let mut record = WorkflowRecord::default();
+        let expire = Duration::from_secs(100);
         let mut changes = 0;
         for now in (0..10_000).step_by(10) {
             changes += u32::from(note_use(&mut record, expire, now));

@@ -89,7 +89,8 @@ mod tests {
 
     #[test]
     fn an_entry_that_stays_is_woken_less_and_less_often_and_delays_no_other() {
-        let (mut backoff, stuck) = (WakeBackoff::default(), (0, "t/stuck".into()));
+        let mut backoff = WakeBackoff::default();
+        let stuck = (0, "t/stuck".into());
         let mut pass = |second: &u64| {
             assert!(backoff.allows(&(*second, "t/other".into()), second * 1000));
             let is_woken = backoff.allows(&stuck, second * 1000);

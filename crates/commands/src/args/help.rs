@@ -166,7 +166,8 @@ mod tests {
 
     #[test]
     fn every_command_is_in_one_group() {
-        let (root, mut grouped) = (command(), GROUPS.map(|(_, names)| names).concat());
+        let root = command();
+        let mut grouped = GROUPS.map(|(_, names)| names).concat();
         let mut visible: Vec<_> =
             root.get_subcommands().filter(|one| !one.is_hide_set()).map(Command::get_name).collect();
         grouped.sort_unstable();
@@ -206,8 +207,8 @@ mod tests {
     }
 
     fn section(parent: &str, command: &Command) -> String {
-        let (name, about) =
-            (format!("{parent} {}", command.get_name()), command.get_long_about().or(command.get_about()).unwrap());
+        let name = format!("{parent} {}", command.get_name());
+        let about = command.get_long_about().or(command.get_about()).unwrap();
         let mut text = format!("\n### {name}\n\n{}.\n{}", about.to_string().trim_end_matches('.'), options(command));
         let examples = command
             .get_after_help()

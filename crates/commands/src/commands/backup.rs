@@ -120,7 +120,8 @@ pub(crate) async fn restore(args: RestoreArgs, as_json: bool) -> CommandOutcome 
         .map_err(|why| CommandFailure::usage(format!("restore: --state: {why}")))?;
     let spooled = (file == *PIPE).then(|| TemporaryFile::of_standard_input(&data)).transpose()?;
     let file = spooled.as_ref().map_or(file, |spooled| spooled.0.clone());
-    let (size, mut reported) = (file.metadata().map_or(0, |file| file.len()), Instant::now());
+    let size = file.metadata().map_or(0, |file| file.len());
+    let mut reported = Instant::now();
     let mut progress = |step: &str, bytes: u64| {
         if reported.elapsed() >= PROGRESS_INTERVAL {
             output::note(format!("{step}: {} %", (bytes * 100).checked_div(size).unwrap_or(0).min(100)));
@@ -180,7 +181,8 @@ pub(crate) async fn restore(args: RestoreArgs, as_json: bool) -> CommandOutcome 
 
 fn states(done: &Restored, request: &RestoreRequest) -> String {
     let count = done.contents.states.unwrap_or(0);
-    let (states, builds) = (many(count as usize, "state"), many(done.contents.builds as usize, "build"));
+    let states = many(count as usize, "state");
+    let builds = many(done.contents.builds as usize, "build");
     match &done.states {
         RestoredStates::Unused => format!("Restored {builds}. The cluster had no durable actors."),
         RestoredStates::BuiltIn => format!("Restored {states} and {builds}."),

@@ -15,7 +15,8 @@ pub(crate) async fn run(system: System, as_json: bool) -> CommandOutcome {
     if !as_json {
         eprintln!("listening on {} for dead letters from all hosts. Press Ctrl-C to stop", system.host());
     }
-    let (mut stopped, mut gone) = (pin!(signals::wait()), pin!(output::reader_gone()));
+    let mut stopped = pin!(signals::wait());
+    let mut gone = pin!(output::reader_gone());
     loop {
         tokio::select! {
             stopped = &mut stopped => return stopped,
@@ -91,7 +92,9 @@ fn lines(letter: &DeadLetter) -> Vec<String> {
         ("", count) => format!("{count} messages"),
         (name, _) => name.to_owned(),
     };
-    let (host, from, to) = (&letter.host, &letter.from, &letter.to);
+    let host = &letter.host;
+    let from = &letter.from;
+    let to = &letter.to;
     lines.push(format!("{host}  {message}  {from} → {to}  {}: {text}{ran}  {body}", letter.reason));
     lines
 }

@@ -58,7 +58,9 @@ async fn delete_type(
     mut is_confirmed: bool,
     force: bool,
 ) -> Result<u64, CommandFailure> {
-    let (mut deleted, mut failed, mut after) = (0, 0, None);
+    let mut deleted = 0;
+    let mut failed = 0;
+    let mut after = None;
     loop {
         let page: Page<String> = client.call(request::Keys { type_name: type_name.to_owned(), after }).await?;
         if !page.items.is_empty() && !std::mem::replace(&mut is_confirmed, true) {

@@ -49,7 +49,8 @@ pub(crate) async fn drain(
     if !as_json {
         output::line(describe_plan(host, &plan));
     }
-    let (mut stops, began) = (StopSignals::new()?, Instant::now());
+    let mut stops = StopSignals::new()?;
+    let began = Instant::now();
     let mut ask = async |dry_run| {
         tokio::select! {
             biased;
@@ -60,7 +61,9 @@ pub(crate) async fn drain(
             }
         }
     };
-    let (mut report, mut progressed, mut reported) = (ask(false).await?, Instant::now(), Instant::now());
+    let mut report = ask(false).await?;
+    let mut progressed = Instant::now();
+    let mut reported = Instant::now();
     while report.moving + report.nameless > 0 {
         let left = format!("{} and {}", many(report.moving, "global name"), many(report.nameless, "anonymous actor"));
         if !report.draining {
@@ -138,7 +141,9 @@ fn describe_plan(host: &str, plan: &DrainReport) -> String {
         ));
     }
     for unsaved in &plan.unsaved {
-        let (actors, type_name, why) = (unsaved.count, &unsaved.type_name, &unsaved.why);
+        let actors = unsaved.count;
+        let type_name = &unsaved.type_name;
+        let why = &unsaved.why;
         lines.push(format!("  {actors} of type {type_name} will lose changes that cannot be saved: {why}"));
     }
     for stays in &plan.staying_names {
@@ -164,7 +169,8 @@ pub(crate) async fn move_name(
     as_json: bool,
 ) -> CommandOutcome {
     let text = format!("{target} is on {host}");
-    let (mut stops, began) = (StopSignals::new()?, Instant::now());
+    let mut stops = StopSignals::new()?;
+    let began = Instant::now();
     let mut moving = std::pin::pin!(client.call(request::Move { target, host, discard_unsaved }));
     let moved: Moved = loop {
         tokio::select! {

@@ -13,7 +13,8 @@ use std::pin::pin;
 /// Prints one line per change, as text or as a JSON document.
 pub(crate) async fn watch(system: System, as_json: bool) -> CommandOutcome {
     let mut hosts = system.hosts().map_err(CommandFailure::failed)?;
-    let (mut stopped, mut gone) = (pin!(signals::wait()), pin!(output::reader_gone()));
+    let mut stopped = pin!(signals::wait());
+    let mut gone = pin!(output::reader_gone());
     loop {
         tokio::select! {
             stopped = &mut stopped => return stopped,

@@ -110,7 +110,8 @@ fn tasks(workflow: &WorkflowDetail) -> Vec<String> {
     let line = |TaskRow { key, message, id, status, attempts, age_ms, retry_at, error, skipped_runs, .. }: &TaskRow| {
         let retry = retry_at.map(|at| format!(", continues at {}", output::utc(at))).unwrap_or_default();
         let error = error.as_ref().map(|error| format!(". Last error: {error}")).unwrap_or_default();
-        let (status, age) = (status.describe(), output::span(age_ms / 1000));
+        let status = status.describe();
+        let age = output::span(age_ms / 1000);
         let skipped = if *skipped_runs > 0 { format!(", skipped runs: {skipped_runs}") } else { String::new() };
         format!("{key}: {message} ({id}, made {age} ago), attempt {attempts}, {status}{retry}{skipped}{error}")
     };

@@ -32,7 +32,8 @@ pub(crate) async fn create(client: &AgentClient, args: CreateArgs, as_json: bool
 /// `odeon ask TARGET MESSAGE [JSON]`
 pub(crate) async fn ask(client: &AgentClient, args: AskArgs) -> CommandOutcome {
     let fields = args.fields.as_deref().map(|text| parse("ask", text)).transpose()?;
-    let (target, json) = (address(&args.target)?, fields.as_deref().unwrap_or("null"));
+    let target = address(&args.target)?;
+    let json = fields.as_deref().unwrap_or("null");
     let target = if args.existing { target.existing() } else { target };
     let reply =
         client.ask_with_key((&target, args.idempotency_key.as_deref()), &args.message, json, args.timeout).await;

@@ -41,11 +41,13 @@ pub(crate) async fn run(client: &AgentClient, dry_run: bool, as_json: bool) -> C
     check_not_paused(&hosts)?;
     output::note("moving actors. Press Ctrl-C to stop; hosts that rebalance automatically will continue");
     hosts = client.call(request::Rebalance { dry_run: false }).await?;
-    let (mut least, mut progressed) = (remaining(&hosts), Instant::now());
+    let mut least = remaining(&hosts);
+    let mut progressed = Instant::now();
     while remaining(&hosts) > 0 {
         check_not_paused(&hosts)?;
         if remaining(&hosts) < least {
-            (least, progressed) = (remaining(&hosts), Instant::now());
+            least = remaining(&hosts);
+            progressed = Instant::now();
             output::note(format!("{} left", many(least, "move")));
         } else if progressed.elapsed() > STALL_TIMEOUT {
             let text = format!(

@@ -55,7 +55,8 @@ impl Entry for Event {
     }
 
     fn line(&self) -> String {
-        let (kind, by) = (output::cell(&json!(self.kind)), self.by.as_ref().map(|by| format!(" (by {by})")));
+        let kind = output::cell(&json!(self.kind));
+        let by = self.by.as_ref().map(|by| format!(" (by {by})"));
         format!(
             "{}  {}  {kind:<16}  {}: {}{}",
             output::utc(self.time),
@@ -99,8 +100,10 @@ async fn run<T: Entry>(client: &AgentClient, query: RecentQuery, follows: bool, 
 }
 
 async fn follow<T: Entry>(client: &AgentClient, mut query: RecentQuery, as_json: bool) -> CommandOutcome {
-    let (mut printed, mut missing) = (BTreeMap::<String, u64>::new(), Vec::new());
-    let (began, mut is_first) = (Instant::now(), true);
+    let mut printed = BTreeMap::<String, u64>::new();
+    let mut missing = Vec::new();
+    let began = Instant::now();
+    let mut is_first = true;
     let mut earliest = query.since_ms.map(Duration::from_millis);
     loop {
         let asked = Instant::now();
@@ -125,6 +128,8 @@ async fn follow<T: Entry>(client: &AgentClient, mut query: RecentQuery, as_json:
         let since = earliest
             .map_or(Duration::MAX, |earliest| earliest.saturating_add(began.elapsed()))
             .min(asked.elapsed() + T::OVERLAP);
-        (query.since_ms, query.limit, is_first) = (Some(since.as_millis() as u64), Some(PAGE_ENTRIES_MAX), false);
+        query.since_ms = Some(since.as_millis() as u64);
+        query.limit = Some(PAGE_ENTRIES_MAX);
+        is_first = false;
     }
 }

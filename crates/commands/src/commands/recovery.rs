@@ -142,7 +142,9 @@ fn failed_recovery(error: &RecoverError) -> CommandFailure {
 
 /// Prints the contents of the data directory, and the data that a recovery may lose.
 fn explain(data: &Path, kept: &SurvivingData) {
-    let (term, last, committed) = (kept.term, kept.last, kept.committed);
+    let term = kept.term;
+    let last = kept.last;
+    let committed = kept.committed;
     let contents = [many(kept.names, "global name"), many(kept.members, "member"), many(kept.tokens, "token")];
     let rows = [
         ("host", format!("{}, in cluster {}", kept.host, kept.convention)),
@@ -201,7 +203,8 @@ fn describe_replica(
 
 fn consequence_for_states(kept: &SurvivingData) -> Option<String> {
     let StoreAtRecovery::BuiltIn { hosts, is_member } = &kept.store else { return None };
-    let (host, replicas) = (&kept.host, hosts.join(", "));
+    let host = &kept.host;
+    let replicas = hosts.join(", ");
     let loss = match hosts.len() {
         _ if !kept.replica.as_ref().is_some_and(|replica| replica.was_complete) => {
             return Some(format!(

@@ -36,7 +36,9 @@ pub(super) async fn fetch_rows<Row, Id: Ord, Order: Ord, Fetch: Future<Output = 
     order: impl Fn(&Row) -> Order,
     limit: Option<NonZeroUsize>,
 ) -> Result<Vec<Row>, CommandFailure> {
-    let (mut rows, mut after, limit) = (BTreeMap::new(), None, limit.map_or(usize::MAX, usize::from));
+    let mut rows = BTreeMap::new();
+    let mut after = None;
+    let limit = limit.map_or(usize::MAX, usize::from);
     loop {
         let page = fetch_page(after).await?;
         rows.extend(page.items.into_iter().map(|row| (id(&row), row)));

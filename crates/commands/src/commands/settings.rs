@@ -191,7 +191,8 @@ pub(crate) fn read(args: AgentArgs) -> Result<AgentConfig, CommandFailure> {
     ];
     let given = tokens.into_iter().find(|(token, file)| token.is_some() || file.is_some());
     let (token, token_file) = given.unwrap_or_default();
-    (config.token, config.token_file) = (token, token_file.map(at_home));
+    config.token = token;
+    config.token_file = token_file.map(at_home);
     config.secret_file = args.secret_file.or(file.secret_file).map(at_home);
     config.expect = args.expect.or(file.expect);
     config.http_token_file = args.http_token_file.or(file.http_token_file).map(at_home);

@@ -107,7 +107,8 @@ async fn confirm_kill(client: &AgentClient, target: &str, epoch: Option<u64>) ->
 
 /// Returns the command that ends the process of an actor.
 fn command_to_end(actor: &ActorDetail) -> String {
-    let (worker, host) = (actor.worker.as_deref().unwrap_or_default(), actor.host.as_deref().unwrap_or_default());
+    let worker = actor.worker.as_deref().unwrap_or_default();
+    let host = actor.host.as_deref().unwrap_or_default();
     match actor.pid {
         Some(pid) => format!("`kill -9 {pid}` on {host}, which ends all actors of that process"),
         None => format!("`odeon workers restart {worker}` on {host}, which restarts the worker's other actors too"),

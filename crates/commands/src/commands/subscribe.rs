@@ -12,7 +12,9 @@ pub(crate) async fn run(client: &AgentClient, topic: &str, count: Option<u64>) -
     check_topic(topic).map_err(CommandFailure::usage)?;
     let subscription = client.admin.subscribe_json(topic).await?;
     output::note(format!("subscribed to {topic}. Press Ctrl-C to stop"));
-    let (mut stopped, mut gone, mut printed) = (pin!(signals::wait()), pin!(output::reader_gone()), 0);
+    let mut stopped = pin!(signals::wait());
+    let mut gone = pin!(output::reader_gone());
+    let mut printed = 0;
     while count != Some(printed) {
         tokio::select! {
             stopped = &mut stopped => return stopped,

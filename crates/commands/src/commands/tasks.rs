@@ -45,7 +45,8 @@ async fn list(client: &AgentClient, TasksArgs { type_name, limit, .. }: TasksArg
 }
 
 fn cells(row: TaskRow) -> Vec<String> {
-    let (age, error) = (output::span(row.age_ms / 1000), row.error.unwrap_or_else(|| "-".to_owned()));
+    let age = output::span(row.age_ms / 1000);
+    let error = row.error.unwrap_or_else(|| "-".to_owned());
     let retry = row.retry_at.map_or_else(|| "-".to_owned(), output::utc);
     let status = row.status.describe().to_owned();
     vec![

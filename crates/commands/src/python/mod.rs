@@ -51,7 +51,8 @@ mod tests {
     #[test]
     fn a_script_gets_an_interpreter_unless_it_can_run_by_itself() {
         let folder = tempfile::tempdir().unwrap();
-        let (path, search) = (folder.path().join("app.py"), Search::new(vec!["/bin/sh".to_owned()]));
+        let path = folder.path().join("app.py");
+        let search = Search::new(vec!["/bin/sh".to_owned()]);
         let command = WorkerCommand { path: path.clone(), args: vec!["--fast".to_owned()] };
         let args = vec![path.display().to_string(), "--fast".to_owned()];
         let interpreted = WorkerCommand { path: "/bin/sh".into(), args };

@@ -65,7 +65,8 @@ pub(crate) async fn dial_back(shared: &ConventionCore, asker: NodeId) -> Convent
     let Ok(permit) = shared.dial_backs.clone().try_acquire_owned() else {
         return ConventionReply::Refused("it is busy dialling other hosts. Try again in a second".into());
     };
-    let (endpoint, dials) = (shared.peers.endpoint.clone(), address.clone());
+    let endpoint = shared.peers.endpoint.clone();
+    let dials = address.clone();
     // Name resolution cannot be cancelled, so a slow lookup keeps the permit even after the timeout.
     let handshake = tokio::spawn(boxed(async move {
         let handshake = try_handshake(&endpoint, &dials, asker).await;
@@ -151,7 +152,8 @@ fn local_report(shared: &ConventionCore, host: &HostStatus) -> HostReport {
 async fn ask_all(shared: &Arc<ConventionCore>, hosts: &[HostStatus]) -> Vec<(HostStatus, HostReport)> {
     let mut asked = JoinSet::new();
     for host in hosts {
-        let (shared, host) = (shared.clone(), host.clone());
+        let shared = shared.clone();
+        let host = host.clone();
         asked.spawn(boxed(async move {
             let found = ask(&shared, &host).await;
             (host, found)
@@ -188,7 +190,8 @@ pub(crate) async fn clock_ahead(shared: &ConventionCore, node: NodeId) -> Option
 
 /// Queries a connected host for its version and clock. Returns `None` if its release does not support the request.
 async fn query_about(shared: &ConventionCore, node: NodeId) -> Result<Option<(About, ClockReport)>, String> {
-    let (begun, before) = (Instant::now(), wall());
+    let begun = Instant::now();
+    let before = wall();
     match shared.peers.ask_connected(node, &Request::About, ASK_TIMEOUT).await {
         Ok(ConventionReply::About(about)) => {
             let clock = clock(micros(before), about.wall, begun.elapsed());
@@ -224,7 +227,9 @@ async fn request_dial_backs(shared: &Arc<ConventionCore>, answers: &[(HostStatus
     diallers.sort_by_key(|host| host.role == HostRole::Member);
     let mut dialled = JoinSet::new();
     for host in diallers.into_iter().take(DIALLERS) {
-        let (shared, node, by) = (shared.clone(), host.node, host.name.clone());
+        let shared = shared.clone();
+        let node = host.node;
+        let by = host.name.clone();
         dialled.spawn(boxed(async move {
             let answer = shared.peers.ask_connected(node, &Request::DialBack, DIAL_BACK_REPLY).await;
             let (address, failed) = match answer {
@@ -241,7 +246,8 @@ async fn request_dial_backs(shared: &Arc<ConventionCore>, answers: &[(HostStatus
 }
 
 fn certificate(shared: &ConventionCore) -> CertificateReport {
-    let (now, identity) = (wall(), &shared.identity);
+    let now = wall();
+    let identity = &shared.identity;
     CertificateReport { left_s: seconds(now, identity.not_after()), renewal_in_s: seconds(now, identity.renew_at()) }
 }
 

@@ -37,7 +37,8 @@ const ANNOUNCE_DELAY: Duration = Duration::from_millis(20);
 
 /// Announces local changes and pulls facts from random peers, until the agent stops.
 pub(crate) async fn spread(shared: Arc<ConventionCore>) {
-    let (facts, mut links) = (shared.peers.facts(), LinkCheck::default());
+    let facts = shared.peers.facts();
+    let mut links = LinkCheck::default();
     let mut next = Instant::now() + EXCHANGE_INTERVAL;
     loop {
         tokio::select! {
@@ -84,7 +85,8 @@ pub(crate) fn heard(shared: &Arc<ConventionCore>, from: NodeId, hint: &Hint) {
 fn follow(shared: &Arc<ConventionCore>, from: NodeId, hint: &Hint) {
     let wants = shared.peers.facts().sheets.lock().wants(hint, now());
     let Some(wait) = wants else { return };
-    let (shared, of) = (shared.clone(), hint.node);
+    let shared = shared.clone();
+    let of = hint.node;
     tokio::spawn(boxed(async move {
         if wait.is_zero() {
             return pull(shared, from).await;
@@ -102,7 +104,8 @@ fn follow(shared: &Arc<ConventionCore>, from: NodeId, hint: &Hint) {
 /// As a result, a host that is ready knows the capabilities of the other hosts, and the connected ones learn its own.
 pub(crate) async fn catch_up(shared: &Arc<ConventionCore>) {
     refresh_members(shared);
-    let (mut peers, mut pulls) = (shared.peers.connected(), JoinSet::new());
+    let mut peers = shared.peers.connected();
+    let mut pulls = JoinSet::new();
     while peers.len() > CATCH_UP_PEERS {
         peers.swap_remove(random() as usize % peers.len());
     }

@@ -19,7 +19,9 @@ const DIAL_INTERVAL: Duration = Duration::from_secs(4);
 
 /// Runs the failure detector until the agent stops.
 pub(crate) async fn run(shared: Arc<ConventionCore>) {
-    let (mut changes, mut was_stalling, mut members_of) = (shared.copies.changes(), false, None);
+    let mut changes = shared.copies.changes();
+    let mut was_stalling = false;
+    let mut members_of = None;
     let mut next_dial = Time::ZERO;
     loop {
         let pause = shared.seen.gossip.lock().due().map_or(IDLE_INTERVAL, |due| due.since(now()).min(IDLE_INTERVAL));

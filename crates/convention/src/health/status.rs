@@ -130,8 +130,10 @@ pub(crate) fn stamp(shared: &ConventionCore) -> ClusterStamp {
     let fact_changes = shared.peers.facts().sheets.lock().changes();
     let missing_links = shared.missing.0.lock().keys().copied().collect();
     let is_ready = *shared.ready.borrow();
-    let (directory_version, liveness) = (shared.copies.version(), shared.seen.all_liveness());
-    let (leader, voters) = (leader(shared), shared.leadership.voters());
+    let directory_version = shared.copies.version();
+    let liveness = shared.seen.all_liveness();
+    let leader = leader(shared);
+    let voters = shared.leadership.voters();
     ClusterStamp { directory_version, fact_changes, liveness, missing_links, leader, voters, is_ready }
 }
 
@@ -162,7 +164,8 @@ fn leader(shared: &ConventionCore) -> Option<NodeId> {
 }
 
 pub(crate) fn members(shared: &ConventionCore) -> Vec<HostStatus> {
-    let (leader, voters) = (leader(shared), shared.leadership.voters());
+    let leader = leader(shared);
+    let voters = shared.leadership.voters();
     let status = |member: &Member| {
         let view = view(shared, member);
         let role = match member.node {
@@ -189,7 +192,8 @@ pub(crate) fn members(shared: &ConventionCore) -> Vec<HostStatus> {
 pub(crate) fn status(shared: &ConventionCore) -> Status {
     let members = members(shared);
     let reported = shared.leadership.known();
-    let (voters, stand_bys) = (BTreeSet::from_iter(reported.voters), BTreeSet::from_iter(reported.stand_bys));
+    let voters = BTreeSet::from_iter(reported.voters);
+    let stand_bys = BTreeSet::from_iter(reported.stand_bys);
     let name_of = |node: NodeId| members.iter().find(|host| host.node == node).map(|host| host.name.clone());
     let up = |host: &&HostStatus| matches!(host.state, HostState::Up | HostState::Draining);
     let voters_up = members.iter().filter(up).filter(|host| voters.contains(&host.node)).count();

@@ -170,7 +170,8 @@ impl DataDir {
                 IdentityRecord { host: host.into(), ..record }
             }
             Some(record) if record.host != host => {
-                let (recorded, wanted) = (record.host, host.to_owned());
+                let recorded = record.host;
+                let wanted = host.to_owned();
                 return Err(DataDirError::OtherHost { path: path.to_owned(), recorded, wanted });
             }
             Some(record) => record,
@@ -334,7 +335,8 @@ impl DataDir {
     /// # Errors
     /// Returns `Io` for file system errors. The host then still belongs to no cluster.
     pub fn enter(&self, belonging: Belonging) -> Result<(), DataDirError> {
-        let (left, entered) = (self.record.lock().left, belonging.convention);
+        let left = self.record.lock().left;
+        let entered = belonging.convention;
         let aside = |of: ConventionId| self.path.join(format!("left-{of}.redb"));
         let log = self.directory_file();
         if left != Some(entered) {
@@ -465,7 +467,8 @@ pub fn lock_empty(path: &Path) -> Result<FileLock, DataDirError> {
 /// Rejects root in another user's data directory, because that user could not access the files that root creates.
 fn check_owner(path: &Path) -> Result<(), DataDirError> {
     let io = |source| DataDirError::Io { path: path.to_owned(), doing: "determine the owner of", source };
-    let (owner, me) = (fs::metadata(path).map_err(io)?.uid(), geteuid().as_raw());
+    let owner = fs::metadata(path).map_err(io)?.uid();
+    let me = geteuid().as_raw();
     if me != 0 || owner == me { Ok(()) } else { Err(DataDirError::OtherOwner { path: path.to_owned(), owner, me }) }
 }
 

@@ -57,7 +57,8 @@ pub(crate) async fn follow(shared: Arc<ConventionCore>) {
 
 /// Returns the agents to follow, in order of preference.
 fn feeders(shared: &ConventionCore) -> Vec<NodeId> {
-    let (mut feeders, voters) = (shared.sources(), shared.leadership.voters());
+    let mut feeders = shared.sources();
+    let voters = shared.leadership.voters();
     // Cache the keys, because connections may open or close during the sort.
     feeders.sort_by_cached_key(|node| {
         let connected = shared.peers.connected_to(*node).is_some();
@@ -75,7 +76,8 @@ async fn follow_one(shared: &Arc<ConventionCore>, voter: NodeId) -> io::Result<(
     }
     let request = Request::Follow { after: shared.copies.version() };
     let mut stream = control.subscribe(encode(&request).into()).await.map_err(io::Error::other)?;
-    let (mut draft, mut led) = (Draft::default(), Instant::now());
+    let mut draft = Draft::default();
+    let mut led = Instant::now();
     while let Some(step) = next(&mut stream).await? {
         match step {
             FollowStep::Snapshot { part, last } => {
@@ -128,7 +130,8 @@ impl Follower for Publisher {
 /// Serves a follower until it disconnects, or until this agent no longer receives the log.
 pub(crate) async fn lead_on(shared: Arc<ConventionCore>, after: u64, mut publisher: Publisher) -> io::Result<()> {
     let Some(group) = &shared.group else { return Ok(()) };
-    let (mut at, mut changes) = (after, shared.copies.changes());
+    let mut at = after;
+    let mut changes = shared.copies.changes();
     let mut last_heartbeat = Instant::now();
     publisher.take(FollowStep::Leadership(shared.leadership.known())).await?;
     while shared.copies.is_by_log() {
@@ -171,7 +174,8 @@ pub(crate) async fn catch_up(machine: &SharedMachine, mut at: u64, follower: &mu
 /// buffered here because a large, busy name directory would discard them before the transfer finishes.
 async fn send_snapshot(machine: &SharedMachine, follower: &mut impl Follower) -> io::Result<u64> {
     let copy = machine.read().directory.without_secrets();
-    let (mut at, mut buffered) = (copy.version(), Vec::new());
+    let mut at = copy.version();
+    let mut buffered = Vec::new();
     let mut parts = copy.parts().peekable();
     while let Some(part) = parts.next() {
         follower.take(FollowStep::Snapshot { part: part.encode(), last: parts.peek().is_none() }).await?;
@@ -243,7 +247,8 @@ mod tests {
     async fn a_follower_needs_only_one_snapshot_of_a_large_busy_directory() {
         let (_log, mut machine) = on(&SimulatedDisk::default());
         machine.install_snapshot(&about(5), directory(20_000)).await.unwrap();
-        let (copy, draft) = (Directory::default(), Draft::default());
+        let copy = Directory::default();
+        let draft = Draft::default();
         let mut slow = Slow { machine: machine.clone(), copy, draft, parts: 0, snapshots: 0 };
         let at = catch_up(&machine, 0, &mut slow).await.unwrap();
         assert!(slow.parts > 2 && slow.snapshots == 1, "{} parts, {} times", slow.parts, slow.snapshots);

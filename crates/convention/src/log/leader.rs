@@ -150,10 +150,14 @@ async fn expire(shared: &ConventionCore, group: &RaftGroup, mut confirmed: Time)
 
 /// Assigns unplaced names to hosts that meet their requirements, and repeats until the names are claimed.
 async fn place(shared: &Arc<ConventionCore>, group: &RaftGroup) {
-    let (mut names, mut changes) = (Reassignment::default(), shared.copies.changes());
+    let mut names = Reassignment::default();
+    let mut changes = shared.copies.changes();
     let mut able = shared.peers.facts().changes();
-    let (mut recent, mut refused, mut asked) = (RecentPlacements::default(), Refusals::new(), JoinSet::new());
-    let (mut forgiven, mut pause) = (Instant::now(), RECHECK_DELAY);
+    let mut recent = RecentPlacements::default();
+    let mut refused = Refusals::new();
+    let mut asked = JoinSet::new();
+    let mut forgiven = Instant::now();
+    let mut pause = RECHECK_DELAY;
     loop {
         if forgiven.elapsed() >= REFUSAL_EXPIRES {
             forgiven = Instant::now();
@@ -232,7 +236,8 @@ fn choose(
     for text in wanted.iter().map(|record| &*record.declaration.policy.requires) {
         requirements.entry(text).or_insert_with(|| text.parse().unwrap_or_else(|_| Requirement::anywhere()));
     }
-    let (anywhere, nowhere) = (Requirement::anywhere(), BTreeSet::new());
+    let anywhere = Requirement::anywhere();
+    let nowhere = BTreeSet::new();
     let sought: Vec<PlacementQuery<'_>> = wanted
         .iter()
         .map(|record| PlacementQuery {

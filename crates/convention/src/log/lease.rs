@@ -31,7 +31,9 @@ pub(crate) async fn hold(shared: Arc<ConventionCore>, generation: u64) {
     let mut holder = LeaseHolder::new(TIMING, shared.me, shared.boot, generation);
     let (answers, mut answered) = mpsc::channel(64);
     let mut changes = shared.copies.changes();
-    let (mut lost, mut unanswered, mut is_stalled) = (false, Unanswered::default(), false);
+    let mut lost = false;
+    let mut unanswered = Unanswered::default();
+    let mut is_stalled = false;
     loop {
         publish(&shared, &holder, lost);
         let pause = match holder.renew_at() {
@@ -95,7 +97,9 @@ fn say(is_stalled: bool) {
 }
 
 fn publish(shared: &ConventionCore, holder: &LeaseHolder, lost: bool) {
-    let (generation, pause_at, kill_at) = (holder.generation(), holder.pause_at(), holder.kill_at());
+    let generation = holder.generation();
+    let pause_at = holder.pause_at();
+    let kill_at = holder.kill_at();
     let lease = Lease { generation, pause_at, kill_at, lost };
     shared.lease.send_if_modified(|now| std::mem::replace(now, lease) != lease);
 }

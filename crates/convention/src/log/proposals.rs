@@ -69,7 +69,8 @@ pub(crate) async fn run(shared: Arc<ConventionCore>, mut queue: mpsc::Receiver<P
 
 /// Takes as many proposals as fit into one message.
 fn next_batch(gathered: &mut VecDeque<Proposal>) -> Vec<Proposal> {
-    let (mut batch, mut bytes) = (Vec::new(), 0);
+    let mut batch = Vec::new();
+    let mut bytes = 0;
     while let Some(proposal) = gathered.pop_front() {
         bytes += bytes_of(&proposal.command);
         if bytes > LOG_BYTES && !batch.is_empty() {
@@ -106,7 +107,8 @@ async fn decide(
     commands: Arc<Vec<Command>>,
     until: Instant,
 ) -> Result<Vec<Answer>, ProposeError> {
-    let (mut unanswered, began) = (Unanswered::default(), Instant::now());
+    let mut unanswered = Unanswered::default();
+    let began = Instant::now();
     loop {
         // A leader that renews the lease is slow rather than lost, and a retry would only add to its writes.
         let is_slow = shared.is_led() && (has_slow_disk(shared) || began.elapsed() >= ATTEMPT_TIMEOUT);
@@ -211,7 +213,8 @@ pub enum NameLookup {
 
 /// Reads a name from the leader.
 pub(crate) async fn read_name(shared: &ConventionCore, name: &str) -> Result<NameLookup, ProposeError> {
-    let (until, mut unanswered) = (Instant::now() + PROPOSE_WAIT, Unanswered::default());
+    let until = Instant::now() + PROPOSE_WAIT;
+    let mut unanswered = Unanswered::default();
     loop {
         if let Some(leader) = shared.leadership.leader() {
             let within = ATTEMPT_TIMEOUT.min(until.saturating_duration_since(Instant::now()));

@@ -26,7 +26,8 @@ const ZONE: &str = "zone";
 
 /// Maintains the voters and standbys while this agent is the leader.
 pub(crate) async fn promote(shared: &Arc<ConventionCore>, group: &RaftGroup) {
-    let (mut progress, mut changes) = (VoterProgress::default(), shared.copies.changes());
+    let mut progress = VoterProgress::default();
+    let mut changes = shared.copies.changes();
     loop {
         let step = group_view(shared, group, &mut progress).next();
         let is_done = match &step {
@@ -71,7 +72,8 @@ fn group_view(shared: &ConventionCore, group: &RaftGroup, progress: &mut VoterPr
         shared.peers.facts().fill(&mut view);
         let zone = view.capabilities.get(ZONE).map(ToString::to_string);
         let (silent, heard) = shared.leading.heard(node).unwrap_or((Duration::MAX, None));
-        let (stuck, caught_up) = (progress.stuck(node, now()), progress.caught_up(node));
+        let stuck = progress.stuck(node, now());
+        let caught_up = progress.caught_up(node);
         (node, VoterHost { zone, silent, heard, stuck, dead, caught_up })
     };
     voters::VoterGroup { leader: shared.me, voters, stand_bys, hosts: belong.into_iter().map(host).collect() }

@@ -65,7 +65,10 @@ pub(crate) async fn admit(shared: &ConventionCore, attempt: JoinAttempt) -> Resu
     shared.leadership.confirm().await.map_err(|_| Refused::NoQuorum)?;
     let (key, joiner) = attempt.joiner()?;
     let joiner = Joiner { address: seen_address(&joiner.address, attempt.from), ..joiner };
-    let (boot, address, level, witness) = (joiner.boot, joiner.address.clone(), joiner.level, joiner.witness);
+    let boot = joiner.boot;
+    let address = joiner.address.clone();
+    let level = joiner.level;
+    let witness = joiner.witness;
     let command = match attempt.token() {
         Some(token) => {
             check_token(&group.machine.read().directory, token, &attempt)?;

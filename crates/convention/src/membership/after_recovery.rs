@@ -38,7 +38,9 @@ pub fn finish_recovery(data: &DataDir) -> Result<(), FinishRecoveryError> {
 pub fn adopt_recovered_log(data: &DataDir) -> Result<(), DataDirError> {
     data.update(|belonging| {
         if let Some(belonging) = belonging {
-            (belonging.superseded, belonging.raft, belonging.peers) = (false, true, Vec::new());
+            belonging.superseded = false;
+            belonging.raft = true;
+            belonging.peers = Vec::new();
         }
     })
 }

@@ -33,7 +33,9 @@ const REASONS_MAX: usize = 3;
 
 /// Looks for the leader when asked to, until the agent stops.
 pub(crate) async fn run(shared: Arc<ConventionCore>, join_addresses: Vec<String>) {
-    let (mut fruitless, mut missed, mut logged) = (0u32, MissedVoters::default(), String::new());
+    let mut fruitless = 0u32;
+    let mut missed = MissedVoters::default();
+    let mut logged = String::new();
     loop {
         let asked = tokio::select! {
             () = shared.leadership.search_requested.notified() => true,
@@ -147,7 +149,8 @@ mod tests {
 
     #[test]
     fn every_search_asks_the_voters_and_repeated_searches_ask_all_hosts() {
-        let (all, mut asked) = (Vec::from_iter((0..30).map(NodeId)), BTreeSet::new());
+        let all = Vec::from_iter((0..30).map(NodeId));
+        let mut asked = BTreeSet::new();
         for _ in 0..500 {
             let some = some_of(all.clone());
             assert!(some.len() == ASKED_MAX && some[..ALWAYS_ASKED] == all[..ALWAYS_ASKED]);

@@ -42,7 +42,8 @@ pub(crate) async fn enter(
     data: &DataDir,
     key: &NodeKey,
 ) -> Result<Belonging, ConventionStartError> {
-    let (mut waits, mut over) = (JoinWaits::of(data), None);
+    let mut waits = JoinWaits::of(data);
+    let mut over = None;
     let (joined, role) = loop {
         let token = token(config, over.as_ref(), &mut waits).await?;
         let role = token.role;
@@ -182,7 +183,8 @@ async fn try_addresses<'a>(
 ) -> Result<Joined, JoinError> {
     let mut backoff = Backoff::new(PAUSE_FIRST, PAUSE_MAX);
     loop {
-        let (mut elsewhere, mut may_pass) = (None, false);
+        let mut elsewhere = None;
+        let mut may_pass = false;
         for join_address in join_addresses {
             let addresses: Vec<SocketAddr> = match lookup_host(join_address).await {
                 Ok(addresses) => addresses.collect(),

@@ -108,7 +108,8 @@ pub async fn convention_at(join_addresses: &[String]) -> Result<Option<(String, 
     for join_address in join_addresses {
         let Ok(Ok(found)) = timeout(PROBE_TIMEOUT, lookup_host(join_address)).await else { continue };
         for address in found.take(ASKED_MAX) {
-            let (throwaway, join_address) = (throwaway.clone(), join_address.clone());
+            let throwaway = throwaway.clone();
+            let join_address = join_address.clone();
             asked.spawn(boxed(async move {
                 let who = match dial(&throwaway, NodeId(0), address).await? {
                     Err(DialError::OtherConvention { has, .. }) => format!("an agent of cluster {has}"),

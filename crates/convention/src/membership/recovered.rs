@@ -20,7 +20,8 @@ pub(crate) fn meet(shared: &Arc<ConventionCore>, later: Recovery) {
     let kept = shared.data.update(|belonging| {
         let Some(belonging) = belonging else { return };
         belonging.superseded |= has_log;
-        (belonging.recovery, belonging.recovery_proof) = (later.number, later.proof.clone());
+        belonging.recovery = later.number;
+        belonging.recovery_proof = later.proof.clone();
     });
     let is_kept = kept.is_ok();
     if let Err(error) = kept {

@@ -70,7 +70,8 @@ fn not_serving() -> ClientRefusal {
 }
 
 async fn admit(shared: &ConventionCore, proof: ClientProof, from: SocketAddr) -> Result<AdmittedClient, ClientRefusal> {
-    let (token, of_token) = (proof.token, |text| ClientRefusal { text, is_of_token: true });
+    let token = proof.token;
+    let of_token = |text| ClientRefusal { text, is_of_token: true };
     for _ in 0..LOOKUPS {
         if shared.copies.read(|directory| directory.token(token).is_some()) {
             break;

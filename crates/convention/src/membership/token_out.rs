@@ -54,7 +54,8 @@ async fn write_new_token(shared: &ConventionCore, role: Role, file: &Path) {
         }
         sleep(RETRY_DELAY).await;
     };
-    let (line, mut logged) = (format!("{token}\n"), String::new());
+    let line = format!("{token}\n");
+    let mut logged = String::new();
     while let Err(error) = write(file, line.clone()).await {
         let why = error.to_string();
         if why != logged {

@@ -149,7 +149,8 @@ impl PeerLinks {
         // ones.
         let Some(PeerLink { lanes, .. }) = links.get(&node) else { return Err(Unsent::NoSuchHost(frame)) };
         lanes.send(order_of(&frame), frame).map_err(|full| Unsent::Full(full.0))?;
-        let (connected, wants_large) = (lanes.is_connected(), lanes.wants_large());
+        let connected = lanes.is_connected();
+        let wants_large = lanes.wants_large();
         drop(links);
         if !connected {
             self.want(node, ConnectionPurpose::Data);
@@ -246,7 +247,9 @@ impl PeerLinks {
     /// Starts to use a new connection of a link. Must be called on the connection's runtime.
     pub(crate) fn take(&self, connection: Connection) {
         let Some(peers) = self.peers.upgrade() else { return };
-        let (node, boot, kind) = (connection.peer().node, connection.peer().boot, connection.kind());
+        let node = connection.peer().node;
+        let boot = connection.peer().boot;
+        let kind = connection.kind();
         let lanes = self.lanes_of(node, boot);
         if lanes.boot() > boot {
             return connection.close(CloseCode::Refused, "a newer incarnation of this agent is known");
@@ -331,8 +334,8 @@ impl PeerLinks {
     }
 
     fn serve(&self, service: &dyn PeerService, from: NodeId, IncomingCall { request, reply_to }: IncomingCall) {
-        let (answer, peers) =
-            (request.map(|(request, place)| (service.call(from, request), place)), self.peers.clone());
+        let answer = request.map(|(request, place)| (service.call(from, request), place));
+        let peers = self.peers.clone();
         tokio::spawn(boxed(async move {
             let reply = match answer {
                 Ok((answer, _place)) => answer.await,
@@ -354,7 +357,10 @@ impl PeerLinks {
     /// See [`PeerLinks::tend`].
     pub(crate) fn look(&self, lives: &impl Fn(NodeId, Boot) -> bool) {
         self.replace_over(lives);
-        let (mut back, mut wanted, mut unreachable, now) = (Vec::new(), Vec::new(), Vec::new(), wall());
+        let mut back = Vec::new();
+        let mut wanted = Vec::new();
+        let mut unreachable = Vec::new();
+        let now = wall();
         self.links.lock().retain(|node, link| {
             let expired = |connection: &Connection| connection.peer().not_after < now;
             link.connections().filter(expired).for_each(|connection| {
@@ -441,7 +447,8 @@ impl PeerLinks {
 pub fn replaced(older: &Lanes, newer: &Lanes) -> Undelivered {
     let resends = planted::is(Fault::ResendToNewerBoot);
     let is_for_newer = |frame: &[u8]| resends || to_of(frame).is_some_and(|to| to.boot >= newer.boot());
-    let (goes_on, mut back) = (older.take_back(is_for_newer), older.give_up());
+    let goes_on = older.take_back(is_for_newer);
+    let mut back = older.give_up();
     for frame in goes_on.unknown.into_iter().chain(goes_on.unsent) {
         if let Err(full) = newer.send(order_of(&frame), frame) {
             back.unsent.push(full.0);
@@ -484,7 +491,8 @@ mod tests {
     #[test]
     fn frames_for_a_newer_incarnation_move_to_its_lanes() {
         let lanes = |boot| Lanes::new(NodeId(2), Boot(boot), Arc::new(Receiver { peers: Weak::new() }));
-        let (older, newer) = (lanes(6), lanes(7));
+        let older = lanes(6);
+        let newer = lanes(7);
         for boot in [6, 7, 6, 7] {
             let to = Direct { node: NodeId(2), boot: Boot(boot), serial: Serial(9) };
             let frame = Frame::new(Header { to, ..Header::new(Kind::Reply) }, &[], b"answer").into_bytes();

@@ -46,7 +46,8 @@ impl LogCompaction {
         }
         let limit = GROWTH_BYTES_MIN.max(log.names * GROWTH_BYTES_PER_NAME);
         if self.pending.is_none() && log.applied_bytes - self.compacted_bytes >= limit {
-            (self.compacted_bytes, self.pending) = (log.applied_bytes, Some(log.applied));
+            self.compacted_bytes = log.applied_bytes;
+            self.pending = Some(log.applied);
         }
         // The request is repeated, because openraft ignores it while it is building an earlier snapshot.
         self.pending.map(|_| CompactionStep::Snapshot)
@@ -55,7 +56,8 @@ impl LogCompaction {
 
 /// Runs until Raft stops.
 pub(crate) async fn run(group: RaftGroup) {
-    let (mut compaction, mut metrics) = (LogCompaction::default(), group.raft.metrics());
+    let mut compaction = LogCompaction::default();
+    let mut metrics = group.raft.metrics();
     let mut persisted = group.log.committed();
     while metrics.changed().await.is_ok() {
         let committed = group.log.committed();
@@ -68,7 +70,8 @@ pub(crate) async fn run(group: RaftGroup) {
         let snapshot = metrics.borrow_watched().snapshot.map_or(0, |last| last.index);
         let progress = {
             let machine = group.machine.read();
-            let (applied, names) = (machine.applied().map_or(0, |last| last.index), machine.directory.names().len());
+            let applied = machine.applied().map_or(0, |last| last.index);
+            let names = machine.directory.names().len();
             LogProgress { applied, applied_bytes: machine.applied_bytes, snapshot, names: names as u64 }
         };
         // These fail only if Raft has stopped.

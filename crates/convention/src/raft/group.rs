@@ -78,7 +78,8 @@ pub(crate) async fn start(
     version: Arc<watch::Sender<u64>>,
 ) -> Result<RaftGroup, GroupError> {
     let network = VoterNetwork { peers, pacing: Arc::default() };
-    let (peers, pacing) = (Arc::downgrade(&network.peers), network.pacing.clone());
+    let peers = Arc::downgrade(&network.peers);
+    let pacing = network.pacing.clone();
     Ok(RaftGroup { peers, pacing, ..start_with(me, medium, network, version).await? })
 }
 
@@ -162,7 +163,8 @@ impl VoterClient {
         vote: Vote,
         snapshot: RaftSnapshot,
     ) -> Result<ConventionReply, Unreachable<TypeConfig>> {
-        let (transfer, mut parts) = (random(), snapshot.snapshot.parts().zip(0..).peekable());
+        let transfer = random();
+        let mut parts = snapshot.snapshot.parts().zip(0..).peekable();
         let mut reply = ConventionReply::Part;
         while let Some((part, number)) = parts.next().filter(|_| matches!(reply, ConventionReply::Part)) {
             let end = parts.peek().is_none().then(|| Box::new((vote, snapshot.meta.clone())));
@@ -197,7 +199,9 @@ impl RaftNetworkV2<TypeConfig> for VoterClient {
     }
 
     async fn vote(&mut self, rpc: VoteRequest<TypeConfig>, _: RPCOption) -> Result<VoteResponse<TypeConfig>, RpcError> {
-        let (requested, own_vote, own_log) = (now(), rpc.vote, rpc.last_log_id);
+        let requested = now();
+        let own_vote = rpc.vote;
+        let own_log = rpc.last_log_id;
         self.pacing.lock().votes_requested(requested);
         match self.ask(&Request::Vote(rpc), WRITE_WAIT).await? {
             ConventionReply::Vote(answer) => {
@@ -303,7 +307,8 @@ mod tests {
     /// Otherwise it would serve reads and renewals from its applied state, which may be older than its commits.
     #[tokio::test(start_paused = true)]
     async fn a_restarted_leader_leads_only_after_reelection() {
-        let (medium, version) = (Medium::Simulated(SimulatedDisk::default()), Arc::new(watch::Sender::new(0)));
+        let medium = Medium::Simulated(SimulatedDisk::default());
+        let version = Arc::new(watch::Sender::new(0));
         let (mut log, _machine) = storage::open(&medium, version.clone()).unwrap();
         let voters = BTreeSet::from([1, 2, 3]).into();
         let first = Entry {

@@ -91,10 +91,12 @@ async fn run(raft: Raft, mut queue: mpsc::Receiver<Waiting>) {
 /// Takes the batches that fit into one entry. It drops those whose proposer has stopped waiting.
 fn take_entry(waiting: &mut Vec<Waiting>) -> Vec<Waiting> {
     waiting.retain(|(_, reply)| !reply.is_closed());
-    let (mut count, mut bytes) = (0, 0);
+    let mut count = 0;
+    let mut bytes = 0;
     let fits = |(commands, _): &&Waiting| {
         let is_first = count == 0;
-        (count, bytes) = (count + commands.len(), bytes + commands.iter().map(bytes_of).sum::<usize>());
+        count += commands.len();
+        bytes += commands.iter().map(bytes_of).sum::<usize>();
         is_first || count <= BATCH_MAX && bytes <= LOG_BYTES
     };
     let taken = waiting.iter().take_while(fits).count();

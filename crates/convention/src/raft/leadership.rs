@@ -94,7 +94,8 @@ impl LeadershipView {
         let mut heard = self.heard.lock();
         let (when, known) = &mut *heard;
         if supersedes(says, known) {
-            (*when, *known) = (Some(Instant::now()), says.clone());
+            *when = Some(Instant::now());
+            *known = says.clone();
             if says.leader.is_some() {
                 self.hint(says.leader);
             }

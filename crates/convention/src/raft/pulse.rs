@@ -32,8 +32,10 @@ pub(super) async fn confirm(group: &RaftGroup) -> bool {
     if !leads || !is_able || planted::is(Fault::LeadershipWaitsForDisk) {
         return false;
     }
-    let (committed, me) = (group.log.committed(), vote.leader_id.node_id);
-    let (voters, mut accepted) = (group.voters(), BTreeSet::from([me]));
+    let committed = group.log.committed();
+    let me = vote.leader_id.node_id;
+    let voters = group.voters();
+    let mut accepted = BTreeSet::from([me]);
     let (acceptances, mut arriving) = mpsc::channel(voters.len().max(1));
     for voter in voters.into_iter().filter(|voter| voter.0 != me) {
         tokio::spawn(boxed(send(group.clone(), voter, vote, acceptances.clone())));
@@ -59,7 +61,8 @@ async fn send(group: RaftGroup, voter: NodeId, vote: Vote, acceptances: mpsc::Se
     };
     // The round may have its quorum already.
     _ = acceptances.try_send(voter);
-    let (own, voters) = (group.log.write_times(), group.voters().len());
+    let own = group.log.write_times();
+    let voters = group.voters().len();
     group.pacing.lock().pulse_answered(voter, latency, now());
     let successor = group.pacing.lock().successor(&own, voters, now());
     if let Some(successor) = successor {

@@ -90,7 +90,8 @@ impl Newcomer<'_> {
     }
 
     fn status(&self, secret: &ClusterSecret) -> SeedReply {
-        let (name, promise) = (self.config.name.clone(), self.data.promise());
+        let name = self.config.name.clone();
+        let promise = self.data.promise();
         // For example, the host has left a cluster that continues on other hosts.
         let has_data = self.data.directory_file().exists() || self.data.states_file().exists();
         let why = match self.config.expect {
@@ -107,7 +108,8 @@ impl Newcomer<'_> {
         mut secret: ClusterSecret,
         status: &watch::Sender<SeedReply>,
     ) -> Result<Entry, ConventionStartError> {
-        let (mut waits, mut backoff) = (JoinWaits::of(self.data), Backoff::new(PAUSE_FIRST, PAUSE_MAX));
+        let mut waits = JoinWaits::of(self.data);
+        let mut backoff = Backoff::new(PAUSE_FIRST, PAUSE_MAX);
         loop {
             // The operator may be correcting the file.
             secret = secret_in(self.secret_file).unwrap_or(secret);
@@ -150,13 +152,15 @@ impl Newcomer<'_> {
     }
 
     async fn survey(&self, secret: &ClusterSecret) -> Survey {
-        let (mut survey, mut asked) = (Survey::default(), JoinSet::new());
+        let mut survey = Survey::default();
+        let mut asked = JoinSet::new();
         // A host behind NAT may be unable to reach its own advertised address.
         for name in self.config.join.iter().filter(|name| self.config.advertise.as_ref() != Some(name)) {
             let unresolved =
                 |error| survey.notes.insert(name.clone(), format!("cannot resolve the host name yet: {error}"));
             for address in resolve(name).await.map_err(unresolved).unwrap_or_default() {
-                let (secret, request) = (secret.clone(), SeedRequest::Status(self.applicant()));
+                let secret = secret.clone();
+                let request = SeedRequest::Status(self.applicant());
                 asked.spawn(boxed(async move { (address, ask(address, &secret, &request).await) }));
             }
         }
@@ -214,7 +218,8 @@ async fn ask(address: SocketAddr, secret: &ClusterSecret, request: &SeedRequest)
 /// cluster, so the founder must not accept work until then.
 pub(crate) async fn await_other_seeds(shared: &ConventionCore) -> Result<(), ConventionStartError> {
     let Some(promise) = shared.data.promise() else { return Ok(()) };
-    let (mut waits, seeds) = (JoinWaits::of(&shared.data), promise.names());
+    let mut waits = JoinWaits::of(&shared.data);
+    let seeds = promise.names();
     while shared.copies.read(|directory| directory.members().count()) < seeds.len() {
         // The rest of the agent reports why the incarnation has ended.
         if shared.over.borrow().is_some() {

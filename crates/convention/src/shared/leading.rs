@@ -82,7 +82,8 @@ impl Leading {
     /// Returns how long a host has been silent and, if applicable, how long it has been renewing without a gap. Returns `None` if this
     /// agent is not the leader.
     pub(crate) fn heard(&self, node: NodeId) -> Option<(Duration, Option<Duration>)> {
-        let (state, now) = (self.state.lock(), now());
+        let state = self.state.lock();
+        let now = now();
         state.as_ref().map(|state| (state.leases.silent_for(node, now), state.leases.heard_for(node, now)))
     }
 

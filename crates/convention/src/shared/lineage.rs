@@ -102,7 +102,8 @@ impl LineageCheck {
 pub(crate) async fn answer(shared: &ConventionCore, standby: NodeId) -> ConventionReply {
     let Some(group) = &shared.group else { return ConventionReply::Refused("this agent has no Raft log".into()) };
     if standby != shared.me {
-        let (logged, mut metrics) = (group.log.last_index(), group.raft.metrics());
+        let logged = group.log.last_index();
+        let mut metrics = group.raft.metrics();
         let applied = metrics.wait_until(|now| now.last_applied.is_some_and(|entry| entry.index >= logged));
         _ = timeout(APPLY_TIMEOUT, applied).await.map(drop);
     }

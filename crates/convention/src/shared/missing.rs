@@ -26,7 +26,8 @@ mod tests {
 
     #[test]
     fn each_pair_is_reported_once_when_it_fails_and_once_when_it_recovers() {
-        let (missing, pair) = (MissingLinks::default(), (NodeId(1), NodeId(2)));
+        let missing = MissingLinks::default();
+        let pair = (NodeId(1), NodeId(2));
         assert_eq!(missing.see(&[pair].into()), [vec![pair], vec![]]);
         assert_eq!(missing.see(&[pair].into()), [vec![], vec![]]);
         assert_eq!(missing.see(&BTreeSet::new()), [vec![], vec![pair]]);

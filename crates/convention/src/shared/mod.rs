@@ -116,7 +116,8 @@ impl ConventionCore {
 
     /// Returns the agents to follow or to ask, in order of preference.
     pub(crate) fn sources(&self) -> Vec<NodeId> {
-        let (leader, voters) = (self.leadership.leader(), self.leadership.voters());
+        let leader = self.leadership.leader();
+        let voters = self.leadership.voters();
         let mut known: BTreeSet<NodeId> = voters.clone();
         self.copies.read(|directory| {
             let hosts = directory.hosts().filter(|host| host.role == Role::Voter && !host.dead);
@@ -139,7 +140,10 @@ impl ConventionCore {
 
     /// Returns the command that registers this incarnation.
     pub(crate) fn start_at(&self, address: String) -> Command {
-        let (node, boot, level, witness) = (self.me, self.boot, LAST_LEVEL, self.witness);
+        let node = self.me;
+        let boot = self.boot;
+        let level = LAST_LEVEL;
+        let witness = self.witness;
         Command::BootStarted { node, boot, address, level, witness }
     }
 

@@ -67,7 +67,8 @@ impl Proposals {
 
     /// Submits a command and passes the result to `then`. The callback may run on any thread and must return quickly.
     pub(crate) fn submit(&self, command: Command, then: impl FnOnce(ProposalOutcome) + Send + 'static) {
-        let (until, proposer) = (Instant::now() + PROPOSE_WAIT, Proposer(Some(Box::new(then))));
+        let until = Instant::now() + PROPOSE_WAIT;
+        let proposer = Proposer(Some(Box::new(then)));
         let Err(TrySendError::Full(proposal)) = self.queue.try_send(Proposal { command, until, proposer }) else {
             return;
         };

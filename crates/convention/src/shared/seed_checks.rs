@@ -58,7 +58,8 @@ mod tests {
 
     #[test]
     fn visitors_are_limited_and_reported_until_they_stop_notifying() {
-        let (checks, start) = (SeedChecks::default(), Time::ZERO);
+        let checks = SeedChecks::default();
+        let start = Time::ZERO;
         (0..1000).for_each(|number| checks.note_visitor(format!("h{number}"), ConventionId(7), start));
         checks.note_visitor("h0".to_owned(), ConventionId(7), start + VISITOR_KEPT / 3);
         let counts = [0, 1, 2].map(|periods| checks.problems("seed", start + VISITOR_KEPT * periods).len());

@@ -49,7 +49,8 @@ impl CommittedLog<'_> {
     /// Returns a committed entry, unless it was purged.
     fn entry(&self, index: u64) -> Option<&LogEntry> {
         // While a snapshot is being installed, entries that were never committed may remain before a gap.
-        let (first, last) = (self.entries.keys().next()?, self.entries.keys().next_back()?);
+        let first = self.entries.keys().next()?;
+        let last = self.entries.keys().next_back()?;
         let has_no_gap = last - first == self.entries.len() as u64 - 1;
         let leads_to_last = has_no_gap && self.entries.get(&self.last.index)?.log_id == self.last;
         self.entries.get(&index).filter(|_| leads_to_last && index <= self.last.index)
@@ -91,7 +92,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn the_last_entry_of_an_idle_log_is_protected_after_a_restart() {
-        let (medium, version) = (Medium::Simulated(SimulatedDisk::default()), Arc::new(watch::Sender::new(0)));
+        let medium = Medium::Simulated(SimulatedDisk::default());
+        let version = Arc::new(watch::Sender::new(0));
         let (mut log, _machine) = open(&medium, version.clone()).unwrap();
         log.blocking_append([entry(1, 0)]).await.unwrap();
         log.save_committed(Some(entry(1, 0).log_id)).await.unwrap();

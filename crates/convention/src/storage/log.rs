@@ -140,7 +140,8 @@ impl RaftLogReader<TypeConfig> for RaftLog {
 
     /// Returns as many entries as fit into [`LOG_BYTES`], but at least one.
     async fn limited_get_log_entries(&mut self, start: u64, end: u64) -> io::Result<Vec<LogEntry>> {
-        let (kept, mut bytes) = (self.shared.read(), 0);
+        let kept = self.shared.read();
+        let mut bytes = 0;
         let fits = |(_, entry): &(&u64, &LogEntry)| {
             let is_first = bytes == 0;
             bytes += match &entry.payload {

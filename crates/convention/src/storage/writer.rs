@@ -85,7 +85,8 @@ pub(super) struct SnapshotPart {
 impl SnapshotPart {
     /// Returns all parts of a snapshot in order.
     pub(super) fn all(about: &SnapshotMeta, directory: &Directory) -> impl Iterator<Item = Self> + Send + use<> {
-        let (about, mut parts) = (about.clone(), directory.parts().zip(0..).peekable());
+        let about = about.clone();
+        let mut parts = directory.parts().zip(0..).peekable();
         std::iter::from_fn(move || {
             let (content, number) = parts.next()?;
             let ends = parts.peek().is_none().then(|| about.clone());

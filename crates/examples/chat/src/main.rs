@@ -64,7 +64,8 @@ async fn session(system: &System, key: &str, name: String, socket: &mut WebSocke
     let room = system.named::<Room>(key);
     let mut events = room::events(system, key).subscribe().await?;
     let (me, mut inbox) = system.inbox::<Event>()?;
-    let (mut pings, mut has_answered) = (interval(PING_INTERVAL), true);
+    let mut pings = interval(PING_INTERVAL);
+    let mut has_answered = true;
     loop {
         // The room's next instance does not know this connection, so join again whenever the room exits.
         let mut room_exit = system.watch(&room);

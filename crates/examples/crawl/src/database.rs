@@ -107,7 +107,8 @@ impl Database {
 
     pub(crate) fn export(&self, plan: &CrawlPlan) -> Outcome<Summary> {
         let pages = self.write("pages", &["url", "status", "bytes", "links"])?;
-        let (links, errors) = (self.write("links", &["url", "target"])?, self.write("errors", &["url", "error"])?);
+        let links = self.write("links", &["url", "target"])?;
+        let errors = self.write("errors", &["url", "error"])?;
         let count = |rows| self.connection.query_row(&format!("SELECT count(*) FROM {rows}"), [], |row| row.get(0));
         let mut error_of = self.connection.prepare("SELECT url || ': ' || error FROM errors WHERE url = ?")?;
         let mut failed_starts = Vec::new();
@@ -125,7 +126,8 @@ impl Database {
     /// Exports a table to a temporary file and renames it, so that readers never see a partial file.
     fn write(&self, table: &str, columns: &[&str]) -> Outcome<u64> {
         let part = self.folder.join(table).with_extension("part");
-        let (mut file, mut count) = (csv::Writer::from_path(&part)?, 0);
+        let mut file = csv::Writer::from_path(&part)?;
+        let mut count = 0;
         file.write_record(columns)?;
         let texts: Vec<_> = columns.iter().map(|column| format!("CAST({column} AS TEXT)")).collect();
         let mut query = self.connection.prepare(&format!("SELECT {} FROM {table} ORDER BY url", texts.join(", ")))?;

@@ -88,7 +88,9 @@ async fn get(client: &Client, url: &Url, fetch: &Fetch, fetched: &mut Fetched) -
         let cookies = headers(SET_COOKIE).filter(|cookie| cookie.len() <= COOKIE_BYTES_MAX);
         fetched.set_cookies = cookies.take(COOKIES_MAX).collect();
     }
-    let (page, status, kind) = (&mut fetched.page, response.status(), headers(CONTENT_TYPE).next().unwrap_or_default());
+    let page = &mut fetched.page;
+    let status = response.status();
+    let kind = headers(CONTENT_TYPE).next().unwrap_or_default();
     page.status = Some(status.as_u16());
     page.has_cookies = !fetch.cookies.is_empty() || !fetched.set_cookies.is_empty();
     page.retry_after = headers(RETRY_AFTER).next().and_then(|value| retry_after(&value, headers(DATE).next()));
@@ -106,7 +108,8 @@ async fn get(client: &Client, url: &Url, fetch: &Fetch, fetched: &mut Fetched) -
     page.links.extend(target.and_then(|to| url.join(&to).ok()).and_then(links::plain));
     page.error = (!status.is_success() && page.links.is_empty()).then(|| status.to_string());
 
-    let (mut body, most) = (Vec::new(), if fetch.is_robots { ROBOTS_BYTES_MAX } else { PAGE_BYTES_MAX });
+    let mut body = Vec::new();
+    let most = if fetch.is_robots { ROBOTS_BYTES_MAX } else { PAGE_BYTES_MAX };
     while body.len() <= most
         && let Some(chunk) = response.chunk().await?
     {

@@ -31,7 +31,9 @@ pub(crate) fn of_html(url: &Url, content_type: &str, body: &[u8], known: Vec<Str
         .or_else(|| Some(charset(&String::from_utf8_lossy(&body[..body.len().min(1024)]))?.output_encoding()));
     let (text, encoding, _) =
         declared.unwrap_or(if str::from_utf8(body).is_ok() { UTF_8 } else { WINDOWS_1252 }).decode(body);
-    let (mut base, mut links, mut emitter) = (None, BTreeSet::from_iter(known), DefaultEmitter::default());
+    let mut base = None;
+    let mut links = BTreeSet::from_iter(known);
+    let mut emitter = DefaultEmitter::default();
     let mut bytes = 0;
     // Do not parse the contents of a script as tags.
     emitter.naively_switch_states(true);

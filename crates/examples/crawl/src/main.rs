@@ -61,7 +61,8 @@ fn seconds(text: &str) -> Result<Duration, &'static str> {
 impl CrawlPlan {
     /// Parses the command line, and moves the passwords out of the URLs. Errors do not repeat a URL, because it may contain one.
     fn from_command_line() -> Self {
-        let (mut plan, mut originals) = (Self::parse(), Vec::new());
+        let mut plan = Self::parse();
+        let mut originals = Vec::new();
         for (text, number) in plan.urls.iter_mut().zip(1..) {
             let url: Option<reqwest::Url> = text.parse().ok();
             *text = url.clone().and_then(links::plain).unwrap_or_else(|| {
@@ -95,7 +96,9 @@ fn main() -> ExitCode {
 /// Every host runs this function, so the crawl continues as long as any host does. The retried ask restarts a site whose host is lost.
 async fn crawl(system: System, plan: CrawlPlan) -> odeon::Result {
     plan.ask_archive(&system, Begin(plan.clone())).await?;
-    let (mut asks, mut started, mut problems) = (JoinSet::new(), BTreeSet::new(), Vec::new());
+    let mut asks = JoinSet::new();
+    let mut started = BTreeSet::new();
+    let mut problems = Vec::new();
     loop {
         for site in plan.ask_archive(&system, Remaining(plan.clone())).await?.into_keys() {
             if started.insert(site.clone()) {

@@ -70,7 +70,9 @@ mod tests {
 
     #[test]
     fn an_outage_is_probed_by_one_request_at_growing_intervals() {
-        let (mut pace, mut now, mut pauses) = (Pace::default(), SystemTime::UNIX_EPOCH, Vec::new());
+        let mut pace = Pace::default();
+        let mut now = SystemTime::UNIX_EPOCH;
+        let mut pauses = Vec::new();
         for _ in 0..7 {
             for _ in 0..pace.concurrency(64) {
                 pace.failed(now, Trouble::Unreachable, None, 64);
@@ -86,7 +88,8 @@ mod tests {
 
     #[test]
     fn a_rate_limit_is_obeyed_up_to_the_longest_pause_and_recovers_slowly() {
-        let (mut pace, now) = (Pace::default(), SystemTime::UNIX_EPOCH);
+        let mut pace = Pace::default();
+        let now = SystemTime::UNIX_EPOCH;
         pace.failed(now, Trouble::RateLimited, Some(Duration::MAX), 64);
         (0..40).for_each(|_| pace.succeeded(64));
         assert_eq!((pace.paused_until(now), pace.concurrency(64)), (Some(now + PAUSE_MAX), 33));

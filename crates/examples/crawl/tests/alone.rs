@@ -113,7 +113,8 @@ fn a_site_that_misbehaves_is_crawled_to_its_end() {
 
 #[test]
 fn a_killed_crawl_resumes() {
-    let (site, out) = (TestSite::tree(100, Duration::from_millis(30)), tempdir().unwrap());
+    let site = TestSite::tree(100, Duration::from_millis(30));
+    let out = tempdir().unwrap();
     let words = format!("{}/0 --members 4", site.url);
     let mut first = crawl(&words, &out).spawn().unwrap();
     wait_for_requests(&site, 60);
@@ -238,7 +239,8 @@ fn logins_cookies_refreshes_and_compression_hide_no_page() {
             _ => html(["http://bob:secret@elsewhere.test/"]).into(),
         }
     });
-    let (words, out) = (format!("{} {}", site.url.replace("//", "//ann:secret%40@"), other.url), tempdir().unwrap());
+    let words = format!("{} {}", site.url.replace("//", "//ann:secret%40@"), other.url);
+    let out = tempdir().unwrap();
     let ran = crawl(&words, &out).env("RUST_LOG", "debug").output().unwrap();
     let [pages, errors] = results(&out);
     assert_eq!((pages.lines().count(), pages.matches(",200,").count(), &*errors), (7, 6, "url,error\n"), "{pages}");
@@ -283,7 +285,8 @@ fn a_crawl_without_any_page_fails() {
 
 #[test]
 fn ctrl_c_writes_the_results_so_far_and_a_second_copy_is_refused() {
-    let (site, out) = (TestSite::tree(10_000, Duration::from_millis(30)), tempdir().unwrap());
+    let site = TestSite::tree(10_000, Duration::from_millis(30));
+    let out = tempdir().unwrap();
     let words = format!("{}/0 --members 4", site.url);
     let first = crawl(&words, &out).stderr(Stdio::piped()).spawn().unwrap();
     wait_for_requests(&site, 30);

@@ -27,7 +27,8 @@ fn flights(text: &str, dates: Option<DateOrder>) -> Result<Vec<Flight>, String> 
     let separator = separator.ok_or(
         "no header row found. Expected a CSV table with the columns tailnum, flight, dep_delay, year, month and day",
     )?;
-    let (mut columns, mut flights) = (Vec::new(), Vec::new());
+    let mut columns = Vec::new();
+    let mut flights = Vec::new();
     for row in csv::ReaderBuilder::new()
         .delimiter(separator)
         .has_headers(false)

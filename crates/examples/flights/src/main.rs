@@ -107,7 +107,8 @@ async fn serve(system: System, file: Option<(Vec<Flight>, ReadOn)>) -> odeon::Re
 
 /// Starts the file's reader, and waits until the totals have at least as many flights as the file.
 async fn read(system: System, flights: Vec<Flight>, source: ReadOn) -> odeon::Result {
-    let (began, reader) = (Instant::now(), system.named::<Reader>(reader::key(&flights)));
+    let began = Instant::now();
+    let reader = system.named::<Reader>(reader::key(&flights));
     let distinct = flights.iter().map(Flight::identity).collect::<BTreeSet<_>>().len() as u64;
     drop(flights);
     reader.ask(source).retry().timeout(Duration::MAX).await?;

@@ -76,7 +76,8 @@ impl Schedule {
             if known.as_ref().is_some_and(|known| !event.replaces(known)) {
                 continue;
             }
-            let (old, new) = (known.map(|known| known.flight), event.flight.clone());
+            let old = known.map(|known| known.flight);
+            let new = event.flight.clone();
             self.latest.insert(new.identity(), event);
             if old.as_ref() != Some(&new) {
                 for change in old.map(Change::Remove).into_iter().chain([Change::Add(new)]) {

@@ -106,7 +106,8 @@ fn difference(wanted: &Analytics, counted: Result<Option<Analytics>, Failure>, u
         Ok(None) => (None, "the question was not found".to_owned()),
         Err(failure) => (None, failure.to_string()),
     };
-    let (question, expected) = (wanted.question.clone(), wanted.total);
+    let question = wanted.question.clone();
+    let expected = wanted.total;
     Some(Mismatch { question, url: url.to_owned(), expected, counted, why })
 }
 

@@ -218,7 +218,8 @@ async fn run(
         running.spawn(get(client(n), Arc::clone(polls), Arc::clone(&gets)));
     }
     for n in 0..WATCHED {
-        let (poster, looker) = (client(n), client(n + 1));
+        let poster = client(n);
+        let looker = client(n + 1);
         let due = Schedule::new(begun, WATCHED_PER_SECOND, seconds);
         running.spawn(watch(poster, looker, format!("load, watched {n}"), due));
     }
@@ -255,7 +256,9 @@ struct Schedule {
 
 impl Schedule {
     fn new(begun: Instant, rate: u64, seconds: u64) -> Arc<Self> {
-        let (due, next, done) = (Semaphore::new(0), AtomicU64::new(0), AtomicU64::new(0));
+        let due = Semaphore::new(0);
+        let next = AtomicU64::new(0);
+        let done = AtomicU64::new(0);
         let schedule = Arc::new(Self { begun, rate, count: rate * seconds, due, next, done });
         let weak = Arc::downgrade(&schedule);
         // Use a thread, because the runtime's timers have a resolution of one millisecond.

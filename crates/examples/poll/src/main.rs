@@ -161,7 +161,8 @@ impl Verify {
         let mismatches = poll::verify(&self.urls, &expected).await;
         let mut out = std::io::stdout();
         mismatches.iter().try_for_each(|mismatch| writeln!(out, "{mismatch}"))?;
-        let (polls, urls) = (count(expected.len(), "poll", "polls"), count(self.urls.len(), "URL", "URLs"));
+        let polls = count(expected.len(), "poll", "polls");
+        let urls = count(self.urls.len(), "URL", "URLs");
         writeln!(out, "compared {polls} at {urls}")?;
         writeln!(out, "{}", count(mismatches.len(), "mismatch", "mismatches"))?;
         Ok(mismatches.is_empty())

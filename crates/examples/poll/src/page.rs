@@ -73,7 +73,8 @@ pub fn routes(system: System) -> Router {
 }
 
 async fn questions(State(system): State<System>) -> odeon::Result<Json<Vec<String>>> {
-    let (mut keys, mut questions) = (system.keys::<Question>(), Vec::new());
+    let mut keys = system.keys::<Question>();
+    let mut questions = Vec::new();
     while questions.len() < QUESTIONS_LISTED
         && let Some(key) = keys.next().await?
     {

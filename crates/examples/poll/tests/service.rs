@@ -69,13 +69,14 @@ async fn a_request_in_progress_at_sigterm_is_counted() {
     let dir = tempfile::tempdir().unwrap();
     let archive = dir.path().join("a.sqlite");
     let service = Service::start(&archive, &[]).await;
-    let (address, body) =
-        (service.urls[0].replace("http://", ""), r#"{"question": "q", "answer": "a", "respondent": {}}"#);
+    let address = service.urls[0].replace("http://", "");
+    let body = r#"{"question": "q", "answer": "a", "respondent": {}}"#;
     let head = format!(
         "POST /response HTTP/1.1\r\nhost: poll\r\nexpect: 100-continue\r\ncontent-length: {}\r\n\r\n",
         body.len()
     );
-    let (mut stream, mut response) = (TcpStream::connect(&address).await.unwrap(), String::new());
+    let mut stream = TcpStream::connect(&address).await.unwrap();
+    let mut response = String::new();
     stream.write_all(head.as_bytes()).await.unwrap();
     // The interim response shows that the handler is waiting for the body.
     stream.read_u8().await.unwrap();

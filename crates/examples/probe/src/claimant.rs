@@ -64,7 +64,8 @@ impl Claimant {
         let diary = self.diary.get_or_insert_with(|| Arc::new(Diary::begin("claimant", ctx.host(), None))).clone();
         let witnesses: Vec<ActorRef<Witness>> = claims.keys.iter().map(|key| ctx.named::<Witness>(key)).collect();
         let timeout = Duration::from_millis(claims.timeout_ms);
-        let (mut claimed, mut names) = (Claimed::default(), BTreeSet::new());
+        let mut claimed = Claimed::default();
+        let mut names = BTreeSet::new();
         if witnesses.is_empty() {
             return claimed;
         }

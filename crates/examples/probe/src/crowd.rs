@@ -69,7 +69,8 @@ impl Crowd {
     }
 
     async fn time(&mut self, time: Time) -> Timing {
-        let (mut took, mut failed) = (Vec::new(), 0);
+        let mut took = Vec::new();
+        let mut failed = 0;
         let mut ticks = tokio::time::interval(Duration::from_millis(time.every_ms.max(1)));
         for _ in 0..time.count {
             if time.every_ms > 0 {

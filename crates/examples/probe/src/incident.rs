@@ -89,7 +89,8 @@ impl Desk {
 
     fn note(&mut self, note: Note) -> u64 {
         tracing::info!("noted {}", note.note_text);
-        (self.notes, self.last) = (self.notes + 1, note.note_text);
+        self.notes += 1;
+        self.last = note.note_text;
         self.notes
     }
 

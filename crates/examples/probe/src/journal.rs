@@ -55,10 +55,13 @@ macro_rules! version {
                 }
 
                 async fn audit(&self, _: Audit) -> odeon::Result<u64> {
-                    let (mut rows, mut count, mut last_write) = (self.entries.range(..), 0, 0);
+                    let mut rows = self.entries.range(..);
+                    let mut count = 0;
+                    let mut last_write = 0;
                     while let Some((key, entry)) = rows.next().await? {
                         assert_eq!((key, entry.number.into()), (count, count));
-                        (count, last_write) = (count + 1, last_write.max(entry.text.parse().map_err(Error::other)?));
+                        count += 1;
+                        last_write = last_write.max(entry.text.parse().map_err(Error::other)?);
                     }
                     assert_eq!((count, self.entries.count(..).await?, last_write), (self.next, self.next, self.writes));
                     Ok(count)

@@ -83,8 +83,8 @@ pub struct Speaker {
 #[actor("probe.speaker")]
 impl Speaker {
     async fn speak(&mut self, speak: Speak, ctx: &mut Context<Self>) -> odeon::Result {
-        let (topic, mut ticks) =
-            (ctx.topic(TOPIC), tokio::time::interval(Duration::from_secs(1) / speak.per_second.max(1)));
+        let topic = ctx.topic(TOPIC);
+        let mut ticks = tokio::time::interval(Duration::from_secs(1) / speak.per_second.max(1));
         for _ in 0..speak.count {
             ticks.tick().await;
             topic.publish(Word { number: self.spoken, micros: now_micros(), text: "x".repeat(speak.bytes) })?;

@@ -47,7 +47,9 @@ pub struct Namer;
 impl Namer {
     async fn name(&mut self, name: Name, ctx: &mut Context<Self>) -> Granted {
         let at_once = if name.at_once == 0 { AT_ONCE } else { name.at_once.min(AT_ONCE_MAX) };
-        let (mut granted, mut creating, began) = (Granted::default(), JoinSet::new(), Instant::now());
+        let mut granted = Granted::default();
+        let mut creating = JoinSet::new();
+        let began = Instant::now();
         for number in name.from..name.until {
             if creating.len() >= at_once {
                 creating.join_next().await.into_iter().flatten().for_each(|outcome| granted.take(outcome));

@@ -84,8 +84,8 @@ impl Order {
 async fn connect() -> odeon::Result<mpsc::Sender<(Task, oneshot::Sender<bool>)>> {
     let socket = TcpStream::connect(std::env::var("PROBE_PAYMENTS").map_err(Error::permanent)?).await?;
     socket.set_nodelay(true)?;
-    let ((reader, writer), (client, mut calls)) =
-        (socket.into_split(), mpsc::channel::<(Task, oneshot::Sender<bool>)>(1024));
+    let (reader, writer) = socket.into_split();
+    let (client, mut calls) = mpsc::channel::<(Task, oneshot::Sender<bool>)>(1024);
     let open = Arc::new(Mutex::new(HashMap::new()));
     let sent = open.clone();
     tokio::spawn(async move {

@@ -22,7 +22,9 @@ pub(crate) async fn steadily<F>(
 where
     F: Future<Output: Send> + Send + 'static,
 {
-    let (mut asking, mut asked, began) = (JoinSet::new(), 0, Instant::now());
+    let mut asking = JoinSet::new();
+    let mut asked = 0;
+    let began = Instant::now();
     let mut ticks = interval(BURST);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Skip);
     while began.elapsed().as_secs_f64() < seconds {

@@ -122,12 +122,15 @@ struct BoardLedger {
 impl Game {
     /// Plays until the last receiver of `progress` is dropped.
     async fn run(mut self, system: System, play: Play, progress: watch::Sender<u64>) -> Self {
-        let (mut asking, mut asked, began) = (JoinSet::new(), 0, Instant::now());
+        let mut asking = JoinSet::new();
+        let mut asked = 0;
+        let began = Instant::now();
         let mut ticks = interval(Duration::from_millis(2));
         while !progress.is_closed() || !asking.is_empty() {
             let due = (began.elapsed().as_secs_f64() * play.per_second) as usize;
             while !progress.is_closed() && (asked < due || asking.len() < play.at_once) {
-                let (at, round) = (asked % self.boards.len(), asked / self.boards.len());
+                let at = asked % self.boards.len();
+                let round = asked / self.boards.len();
                 let scored = score(system.clone(), self.boards[at].clone(), "p".repeat(play.bytes), round % 2 == 1);
                 let sent = Instant::now();
                 asking.spawn(async move { (at, scored.await, sent.elapsed()) });
@@ -143,11 +146,13 @@ impl Game {
     }
 
     fn note(&mut self, at: usize, outcome: odeon::Result, took: Duration) {
-        let (ledger, millis) = (&mut self.ledgers[at], took.as_micros() as f64 / 1e3);
+        let ledger = &mut self.ledgers[at];
+        let millis = took.as_micros() as f64 / 1e3;
         ledger.slowest = ledger.slowest.max(millis);
         match outcome {
             Ok(()) => {
-                (ledger.least, ledger.most) = (ledger.least + 1, ledger.most + 1);
+                ledger.least += 1;
+                ledger.most += 1;
                 self.played.answered += 1;
                 self.times.push(millis);
             }

@@ -101,8 +101,10 @@ impl Relay {
     async fn send(&mut self, send: Send, ctx: &mut Context<Self>) -> Deferred {
         let (reply, deferred) = ctx.defer::<Sent>();
         self.begun += 1;
-        let (number, to) = (self.begun, send.to.address().to_string());
-        let (padding, sent) = (Arc::new("x".repeat(send.bytes)), Sent::default());
+        let number = self.begun;
+        let to = send.to.address().to_string();
+        let padding = Arc::new("x".repeat(send.bytes));
+        let sent = Sent::default();
         self.runs.push(Run { number, send, padding, to, began: Instant::now(), tried: 0, sent, reply });
         // An actor can always send a tell to itself.
         let _ = ctx.me().tell(GoOn { run: number }).await;
@@ -112,7 +114,9 @@ impl Relay {
     async fn go_on(&mut self, turn: GoOn, ctx: &mut Context<Self>) {
         let Some(run) = self.runs.iter_mut().find(|run| run.number == turn.run) else { return };
         let number = self.numbers.entry(run.to.clone()).or_insert(1);
-        let (me, to, all) = (ctx.me(), run.send.to.clone(), run.take_turn(number).await);
+        let me = ctx.me();
+        let to = run.send.to.clone();
+        let all = run.take_turn(number).await;
         if !all {
             let _ = me.tell(turn).await;
             return;

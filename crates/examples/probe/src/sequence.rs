@@ -87,7 +87,8 @@ impl Sequence {
 
     fn slow(&mut self, slow: Slow) {
         let each = slow.per_second.and_then(|rate| Duration::try_from_secs_f64(1.0 / rate).ok());
-        (self.each, self.busy) = (each.filter(|each| !each.is_zero()), None);
+        self.each = each.filter(|each| !each.is_zero());
+        self.busy = None;
     }
 
     fn gaps(&mut self, _: Gaps) -> Report {

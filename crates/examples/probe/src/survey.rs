@@ -58,7 +58,8 @@ impl Survey {
     }
 
     fn answer(&mut self, Answer { number, earlier }: Answer) {
-        (self.answers, self.sum) = (self.answers + 1, self.sum + number);
+        self.answers += 1;
+        self.sum += number;
         self.wrong += u64::from(earlier != number / self.respondents);
     }
 

@@ -43,7 +43,8 @@ pub struct Witness {
 #[actor("probe.witness")]
 impl Witness {
     async fn claim(&mut self, claim: Claim, ctx: &mut Context<Self>) -> Held {
-        let (began, epoch) = (diary::now(), ctx.epoch());
+        let began = diary::now();
+        let epoch = ctx.epoch();
         let diary = self.diary.get_or_insert_with(|| Diary::begin("witness", ctx.host(), ctx.global_name()));
         diary.note(format_args!("begin {epoch} {} {began}", claim.id));
         self.handled += 1;

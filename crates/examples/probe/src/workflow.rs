@@ -41,12 +41,14 @@ pub struct Payer {
 impl Payer {
     /// `to` is a global name.
     fn transfer(&mut self, Transfer { to, amount }: Transfer, ctx: &mut Context<Self>) {
-        (self.balance, self.sent) = (self.balance - amount, self.sent + 1);
+        self.balance -= amount;
+        self.sent += 1;
         ctx.deliver(&ctx.system().reference::<Self>(odeon::Address::named(to, true)), Deposit { amount });
     }
 
     fn deposit(&mut self, deposit: Deposit) {
-        (self.balance, self.received) = (self.balance + deposit.amount, self.received + 1);
+        self.balance += deposit.amount;
+        self.received += 1;
     }
 
     fn returned(&mut self, mut back: Returned) {

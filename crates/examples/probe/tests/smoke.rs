@@ -166,7 +166,8 @@ async fn a_sequence_detects_lost_duplicated_and_reordered_messages() -> odeon::R
 #[tokio::test]
 async fn a_relay_accounts_for_every_message() -> odeon::Result {
     let system = system();
-    let (relay, sequence) = (system.create::<Relay>(()).await?, system.create::<Sequence>(()).await?);
+    let relay = system.create::<Relay>(()).await?;
+    let sequence = system.create::<Sequence>(()).await?;
     for rate in [None, Some(10_000.0)] {
         let sent = relay.send(Send { to: sequence.clone(), count: 500, bytes: 10, rate, seconds: None }).await?;
         assert_eq!((sent.accepted, sent.returned, sent.unsettled, sent.refused), (500, 0, 0, 0));
@@ -182,7 +183,8 @@ async fn a_relay_accounts_for_every_message() -> odeon::Result {
 #[tokio::test]
 async fn a_relay_with_a_slow_receiver_stops_on_time_and_reports_its_lag() -> odeon::Result {
     let system = system();
-    let (relay, sequence) = (system.create::<Relay>(()).await?, system.create::<Sequence>(()).await?);
+    let relay = system.create::<Relay>(()).await?;
+    let sequence = system.create::<Sequence>(()).await?;
     sequence.slow(Slow { per_second: Some(10_000.0) }).await?;
     let count = 1_000_000;
     let send = Send { to: sequence.clone(), count, bytes: 0, rate: Some(1e6), seconds: Some(0.5) };
@@ -196,7 +198,8 @@ async fn a_relay_with_a_slow_receiver_stops_on_time_and_reports_its_lag() -> ode
 #[tokio::test]
 async fn a_crowd_sends_from_many_and_times_an_ask() -> odeon::Result {
     let system = system();
-    let (crowd, sequence) = (system.create::<Crowd>(()).await?, system.create::<Sequence>(()).await?);
+    let crowd = system.create::<Crowd>(()).await?;
+    let sequence = system.create::<Sequence>(()).await?;
     let flood = Flood { to: sequence.clone(), senders: 20, each: 50, bytes: 0, requires: None };
     assert_eq!(crowd.flood(flood).await?, 20);
     eventually("all messages", async || (sequence.gaps(Gaps).await.unwrap().received >= 1000).then_some(())).await;

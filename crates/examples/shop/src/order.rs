@@ -151,7 +151,8 @@ impl Order {
     }
 
     fn card_charged(&mut self, CardCharged { receipt }: CardCharged, ctx: &mut Context<Self>) {
-        (self.status, self.receipt) = (Status::Paid, Some(receipt));
+        self.status = Status::Paid;
+        self.receipt = Some(receipt);
         ctx.cancel_reminder("expire");
         ctx.deliver(&ctx.named::<Account>(SHOP), Deposit { cents: self.details.cents });
     }

@@ -145,7 +145,8 @@ impl Block {
 
     /// Returns the block as a plain `impl`, documented with a table of the actor's messages.
     pub(crate) fn item(&self) -> TokenStream {
-        let (item, table) = (&self.item, super::calls::table(self, false));
+        let item = &self.item;
+        let table = super::calls::table(self, false);
         quote! {
             #[doc = #table]
             #[allow(

@@ -10,15 +10,14 @@ use quote::{ToTokens, format_ident, quote, quote_spanned};
 use syn::{GenericArgument, PathArguments, ReturnType, Type, spanned::Spanned};
 
 pub(super) fn write(options: &ActorOptions, block: &Block) -> TokenStream {
-    let (actor, name) = (block.actor(), block.actor_name());
+    let actor = block.actor();
+    let name = block.actor_name();
     let calls = format_ident!("{name}Calls");
     let implementations =
         block.handlers.iter().map(|handler| implementation(handler, actor, options.durable.at.is_some()));
     let methods = block.handlers.iter().map(|handler| method(handler, actor));
-    let (title, table) = (
-        format!("The methods of references to `{name}`, which is the actor type `{}`.", options.name),
-        table(block, true),
-    );
+    let title = format!("The methods of references to `{name}`, which is the actor type `{}`.", options.name);
+    let table = table(block, true);
     let decoys = decoys(block);
     quote! {
         #(#implementations)*
@@ -59,7 +58,8 @@ fn implementation(handler: &HandlerFunction, actor: &Type, is_durable: bool) -> 
     let context = syn::Ident::new("ctx", Span::call_site());
     let parameter = syn::Ident::new("message", Span::call_site());
     let given = syn::Ident::new("message", located(message.span()));
-    let (passed, wait) = (passed(*ctx), awaited(*is_async, name.span()));
+    let passed = passed(*ctx);
+    let wait = awaited(*is_async, name.span());
     let call = quote_spanned!(located(name.span())=> Self::#name(self, #given, #passed)#wait);
     let returned = located(output_span(output, name.span()));
     let outcome = if is_durable {
@@ -148,7 +148,8 @@ pub(super) fn table(block: &Block, linked: bool) -> String {
     let mut table = String::from("| method | message | reply |\n|---|---|---|\n");
     for HandlerFunction { name, message, output, .. } in &block.handlers {
         let call = if linked { format!("[`{name}`](Self::{name})") } else { format!("`{name}`") };
-        let (takes, replies) = (text_of(message), reply_of(output));
+        let takes = text_of(message);
+        let replies = reply_of(output);
         table.push_str(&format!("| {call} | `{takes}` | {replies} |\n"));
     }
     table

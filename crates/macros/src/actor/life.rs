@@ -27,9 +27,11 @@ pub(super) fn passed(ctx: Option<Span>) -> Option<TokenStream> {
 }
 
 pub(super) fn write(options: &ActorOptions, block: &Block) -> TokenStream {
-    let (actor, calls) = (block.actor(), format_ident!("{}Calls", block.actor_name()));
+    let actor = block.actor();
+    let calls = format_ident!("{}Calls", block.actor_name());
     let durable = durable(&options.durable, actor);
-    let (names, options) = (names(options), &options.calls);
+    let names = names(options);
+    let options = &options.calls;
     let args = block.start.as_ref().and_then(|start| start.args.clone()).unwrap_or_else(|| parse_quote!(()));
     let start = start(block, &args);
     let hooks = block.hooks.iter().map(hook);
@@ -37,16 +39,19 @@ pub(super) fn write(options: &ActorOptions, block: &Block) -> TokenStream {
         .map(|name| block.hooks.iter().any(|hook| hook.name == name && hook.is_async));
     let has_returned_hook = block.hooks.iter().any(|hook| hook.name == "returned");
     let handlers = block.handlers.iter().map(|handler| {
-        let (conditions, message) = (handler.conditions(), &handler.message);
+        let conditions = handler.conditions();
+        let message = &handler.message;
         let add = quote_spanned!(located(message.span())=> table.add::<#message>(););
         quote! { #(#conditions)* #add }
     });
     let tasks = block.tasks.iter().map(|task| {
-        let (conditions, input) = (&task.conditions, &task.input);
+        let conditions = &task.conditions;
+        let input = &task.input;
         quote! { #(#conditions)* table.add_task::<#input>(); }
     });
     let type_ids = block.handlers.iter().map(|handler| {
-        let (conditions, message) = (handler.conditions(), &handler.message);
+        let conditions = handler.conditions();
+        let message = &handler.message;
         quote! { #(#conditions)* <#message as ::odeon::Message>::TYPE_ID, }
     });
     let ctx = syn::Ident::new("ctx", Span::call_site());
@@ -141,7 +146,8 @@ fn start(block: &Block, args: &Type) -> TokenStream {
         let args = syn::Ident::new("args", located(args.span()));
         quote!(#args,)
     });
-    let (ctx, wait) = (passed(start.ctx), awaited(start.is_async, start.span));
+    let ctx = passed(start.ctx);
+    let wait = awaited(start.is_async, start.span);
     let call = quote_spanned!(span=> <#actor>::start(#passed_args #ctx)#wait);
     if returns_actor(&start.output, actor) {
         return quote!(::core::result::Result::Ok(#call));
@@ -162,7 +168,8 @@ fn hook(hook: &Hook) -> TokenStream {
     let context = syn::Ident::new("ctx", Span::call_site());
     let parameter = subject.as_ref().map(|ty| quote!(subject: #ty,));
     let subject = subject.as_ref().map(|_| quote!(subject,));
-    let (passed, wait) = (passed(*ctx), awaited(*is_async, name.span()));
+    let passed = passed(*ctx);
+    let wait = awaited(*is_async, name.span());
     let result = quote_spanned!(located(name.span())=> Self::#name(self, #subject #passed)#wait);
     let result = quote_spanned!(located(output_span(output, name.span()))=> ::odeon::hidden::hook(#result));
     quote! {

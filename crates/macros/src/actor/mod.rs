@@ -29,7 +29,8 @@ pub(crate) fn expand(attribute: TokenStream, item: TokenStream) -> TokenStream {
     };
     let options = options::ActorOptions::parse(attribute, &mut errors);
     let block = block::Block::read(block, &mut errors);
-    let (life, calls) = (life::write(&options, &block), calls::write(&options, &block));
+    let life = life::write(&options, &block);
+    let calls = calls::write(&options, &block);
     let tasks = block.tasks.iter().map(|task| task.implementation(block.actor()));
     if let (Some(task), None) = (block.tasks.first(), options.durable.at) {
         let text =

@@ -211,7 +211,8 @@ fn stops(meta: &ParseNestedMeta<'_>) -> syn::Result<TokenStream> {
 }
 
 fn restart(meta: &ParseNestedMeta<'_>) -> syn::Result<TokenStream> {
-    let (mut max, mut within) = (None, None);
+    let mut max = None;
+    let mut within = None;
     meta.parse_nested_meta(|inner| {
         if inner.path.is_ident("max") {
             max = Some(value::<LitInt>(&inner)?);
@@ -232,7 +233,8 @@ fn restart(meta: &ParseNestedMeta<'_>) -> syn::Result<TokenStream> {
 }
 
 fn troupe(meta: &ParseNestedMeta<'_>) -> syn::Result<TokenStream> {
-    let (mut max, mut idle) = (None, None);
+    let mut max = None;
+    let mut idle = None;
     meta.parse_nested_meta(|inner| {
         if inner.path.is_ident("max") {
             max = Some(value::<LitInt>(&inner)?);

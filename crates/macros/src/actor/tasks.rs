@@ -32,7 +32,8 @@ pub(super) fn take_attribute(function: &mut ImplItemFn) -> Option<Attribute> {
 
 impl TaskFunction {
     pub(super) fn read(function: &ImplItemFn, attribute: &Attribute, errors: &mut Errors) -> Option<Self> {
-        let (signature, mut options) = (function.sig.clone(), TokenStream::new());
+        let signature = function.sig.clone();
+        let mut options = TokenStream::new();
         if !matches!(attribute.meta, Meta::Path(_)) {
             errors.take(attribute.parse_nested_meta(|meta| option(&meta).map(|field| options.extend(field))));
         }

@@ -27,7 +27,9 @@ const SOON: Duration = Duration::from_secs(20);
 fn settings() -> (AgentConfig, TempDir) {
     let dir = tempfile::tempdir().unwrap();
     let mut config = AgentConfig::new("h1", dir.path());
-    (config.listen, config.http, config.bootstrap) = (Bind::asked(([127, 0, 0, 1], 0).into()), None, true);
+    config.listen = Bind::asked(([127, 0, 0, 1], 0).into());
+    config.http = None;
+    config.bootstrap = true;
     (config, dir)
 }
 
@@ -74,7 +76,8 @@ async fn work_that_finishes_after_the_agent_does_not_keep_its_port() {
     let (config, _dir) = settings();
     let agent = Agent::start(config).await.unwrap();
     let port = agent.convention().listens_on();
-    let (controller, router) = (agent.handle.controller.clone(), agent.handle.kit.router.clone());
+    let controller = agent.handle.controller.clone();
+    let router = agent.handle.kit.router.clone();
     agent.stop().await;
     // This imitates the completion of a process's request, which holds the router in order to reply.
     controller.run(move |_| drop(router));
@@ -135,7 +138,8 @@ async fn a_process_that_disconnects_before_its_welcome_is_removed() {
 
 /// Returns the socket of a new process, or the reason why the agent has refused it.
 async fn connect_as(agent: &Agent, greeting: ProcessGreeting, role: Role) -> Result<Socket, String> {
-    let (kit, (ours, mut theirs)) = (&agent.handle.kit, Socket::memory());
+    let kit = &agent.handle.kit;
+    let (ours, mut theirs) = Socket::memory();
     say_hello(&mut theirs, role).await;
     workers::greet(kit, kit.next_id(), greeting, ours).await.map(|()| theirs).map_err(|error| error.to_string())
 }
@@ -259,7 +263,8 @@ async fn with_worker() -> Played {
     config.workers = vec![WorkerCommand { path: "worker".into(), args: Vec::new() }];
     let (started, mut processes) = mpsc::channel(16);
     let spawn = workers::SpawnSimulated(Arc::new(move |_: &WorkerCommand| {
-        let ((socket, theirs), (end, ended)) = (Socket::memory(), watch::channel(None));
+        let (socket, theirs) = Socket::memory();
+        let (end, ended) = watch::channel(None);
         // The test may be over.
         let _ = started.try_send((theirs, end));
         workers::SimulatedProcess { pid: 1, socket, kill: CancellationToken::new(), ended }

@@ -43,7 +43,8 @@ pub(crate) fn interpreter(file: &File) -> Option<String> {
         file.read_exact_at(&mut bytes[..length], at).ok().map(|()| u64::from_le_bytes(bytes))
     };
     number(0, 6).filter(|head| head.to_le_bytes().starts_with(b"\x7fELF\x02\x01"))?;
-    let (table, size) = (number(32, 8)?, number(54, 2)?);
+    let table = number(32, 8)?;
+    let size = number(54, 2)?;
     let header = (0..number(56, 2)?)
         .map(|index| table.saturating_add(index * size))
         .find(|at| number(*at, 4) == Some(PT_INTERP))?;

@@ -121,7 +121,8 @@ impl BuildStore {
     /// Reads a chunk of a build for another host.
     pub(crate) async fn chunk(&self, build: BuildId, offset: u64) -> Option<StateBytes> {
         let read = self.on_disk(move |store| {
-            let (mut file, mut chunk) = (File::open(store.path(build))?, Vec::with_capacity(BUILD_CHUNK_BYTES));
+            let mut file = File::open(store.path(build))?;
+            let mut chunk = Vec::with_capacity(BUILD_CHUNK_BYTES);
             file.seek(SeekFrom::Start(offset))?;
             file.take(BUILD_CHUNK_BYTES as u64).read_to_end(&mut chunk)?;
             Ok(chunk.into())
@@ -163,7 +164,8 @@ impl BuildStore {
         build: BuildId,
         fetched: &AtomicU64,
     ) -> Result<(), BuildError> {
-        let (mut upload, mut offset) = (None, 0);
+        let mut upload = None;
+        let mut offset = 0;
         while offset < build.bytes
             && let Ok(PeerReply::Build(Some(chunk))) =
                 convention.call(host, PeerRequest::Build(build, offset), CHUNK_WAIT).await

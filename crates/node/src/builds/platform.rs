@@ -45,7 +45,8 @@ pub(crate) struct Platform {
 impl Platform {
     /// Examines a file of `bytes` bytes. An error explains why it cannot run on any host.
     pub(super) fn of(file: &File, bytes: u64) -> Result<Self, BuildError> {
-        let (mut head, mut end) = ([0; HEADER_BYTES_MAX], [0; 4]);
+        let mut head = [0; HEADER_BYTES_MAX];
+        let mut end = [0; 4];
         file.read_at(&mut head, 0)?;
         let Some(BundleHeader { python, machine }) = BundleHeader::parse(&head).map_err(BuildError::BundleHeader)?
         else {

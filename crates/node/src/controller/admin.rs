@@ -82,7 +82,8 @@ impl Controller {
         let Some(event) = event_of(&command, &self.parts.config.name) else {
             return self.execute(command, client_gone, reply);
         };
-        let (log, event) = (self.parts.event_log.clone(), Event { by: Some(author()), ..event });
+        let log = self.parts.event_log.clone();
+        let event = Event { by: Some(author()), ..event };
         // These commands send many requests.
         let is_repeated = matches!(command, OperatorCommand::Rebalance { .. } | OperatorCommand::ImportState(_));
         let has_changed: fn(&Value) -> bool = match command {
@@ -112,7 +113,8 @@ impl Controller {
 
     #[expect(clippy::too_many_lines, reason = "one arm for each command")]
     fn execute(&mut self, command: OperatorCommand, client_gone: CancellationToken, reply: AdminReply) {
-        let (convention, states) = (self.parts.convention.clone(), self.parts.states.clone());
+        let convention = self.parts.convention.clone();
+        let states = self.parts.states.clone();
         let service = self.operator.clone();
         let deployer =
             || Operator { convention: convention.clone(), builds: self.parts.builds.clone(), hosts: self.hosts() };

@@ -271,7 +271,8 @@ mod tests {
 
     #[test]
     fn only_an_effective_capability_can_be_unset() {
-        let (mut host, declared) = (HostCapabilities::new(map(&["gpu=2"])), map(&["probe"]));
+        let mut host = HostCapabilities::new(map(&["gpu=2"]));
+        let declared = map(&["probe"]);
         assert_eq!(host.change(&declared, changes(&[], &["probe"])).unwrap_err().reason, Reason::NoSuchActor);
         assert!(host.update(&declared) && !host.update(&declared), "a change is reported once");
         assert_eq!(host.change(&declared, changes(&[], &["probe"])), Ok(()));

@@ -59,9 +59,11 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn only_a_late_anonymous_actor_is_stopped() {
-        let (anonymous, named) = (Address::Direct(Direct::NONE), Address::named("t/key", false));
+        let anonymous = Address::Direct(Direct::NONE);
+        let named = Address::named("t/key", false);
         for (address, is_late, stops) in [(anonymous.clone(), false, 0), (anonymous, true, 1), (named, true, 0)] {
-            let (events, spec) = (Arc::new(Queue::default()), by_key("t/key").unwrap());
+            let events = Arc::new(Queue::default());
+            let spec = by_key("t/key").unwrap();
             let (sender, mut replied) = oneshot::channel();
             let reply = undo_if_late(events.clone(), &spec, Box::new(move |result| _ = sender.send(result.is_err())));
             advance(wait_of(&spec) / if is_late { 1 } else { 2 }).await;

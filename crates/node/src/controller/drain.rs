@@ -88,8 +88,11 @@ impl Controller {
     }
 
     fn drain_report(&mut self) -> DrainReport {
-        let (hosts, mut reasons) = (self.hosts(), BTreeMap::new());
-        let (mut anew, mut staying, mut moving) = (Vec::new(), Vec::new(), self.evacuation.moves.pending());
+        let hosts = self.hosts();
+        let mut reasons = BTreeMap::new();
+        let mut anew = Vec::new();
+        let mut staying = Vec::new();
+        let mut moving = self.evacuation.moves.pending();
         let named: Vec<Serial> = self.records.named().map(|(serial, _)| *serial).collect();
         for serial in &named {
             if let Some(blocked) = blocked_move(*serial, &self.records, &self.processes, &self.evacuation.moves) {
@@ -103,8 +106,8 @@ impl Controller {
             else {
                 continue;
             };
-            let (name, is_movable) =
-                (record.name.as_deref().unwrap_or_default().to_owned(), record.is_movable(&self.processes.workers));
+            let name = record.name.as_deref().unwrap_or_default().to_owned();
+            let is_movable = record.is_movable(&self.processes.workers);
             let kind = (record.type_name.clone(), record.policy.requires.clone(), record.on.clone());
             match reasons.entry(kind).or_insert_with(|| self.next_host(*serial, None, &hosts).err()) {
                 Some(why) => staying.push((name, why.text.clone())),

@@ -42,7 +42,9 @@ impl Controller {
             false if process_stops => StopCause::WithProcess,
             false => StopCause::ByItself,
         };
-        let (name, epoch, troupe) = (record.name.clone(), record.epoch, record.troupe());
+        let name = record.name.clone();
+        let epoch = record.epoch;
+        let troupe = record.troupe();
         if let Some(name) = name {
             self.on_name(NameEvent::Stopping { name, serial, epoch });
         }
@@ -127,7 +129,8 @@ impl Controller {
     ) {
         self.release_dedicated(record.worker);
         self.parts.router.release(serial);
-        let (moves, worker) = (&self.evacuation.moves, self.processes.workers.get(&record.worker));
+        let moves = &self.evacuation.moves;
+        let worker = self.processes.workers.get(&record.worker);
         let exit = NamedExit {
             cause: &cause,
             stops: record.stops,

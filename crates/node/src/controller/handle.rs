@@ -57,7 +57,8 @@ impl ControllerHandle {
 
     /// Creates an actor. An anonymous actor is stopped again if the caller has stopped waiting.
     pub(crate) fn create(&self, spec: Spec) -> Pending<Placement> {
-        let ((reply, result), events) = (oneshot::channel(), self.events.clone());
+        let (reply, result) = oneshot::channel();
+        let events = self.events.clone();
         let reply = move |created| {
             if let Err(Ok(unclaimed)) = reply.send(created) {
                 undo_creation(&events, &unclaimed);

@@ -93,10 +93,12 @@ impl Inspector {
 
     /// Handles a worker's periodic report, and returns the work in it.
     pub(super) fn take_activity(&self, processes: &ProcessTable, process: WorkerId, json: &str) -> Option<Work> {
-        let (mut report, worker) = (serde_json::from_str::<Activity>(json).ok()?, processes.workers.get(&process)?);
+        let mut report = serde_json::from_str::<Activity>(json).ok()?;
+        let worker = processes.workers.get(&process)?;
         let work = std::mem::take(&mut report.work);
         for stuck in report.stuck.iter_mut().flatten() {
-            (stuck.host, stuck.worker) = (self.host_name.clone(), processes.shown_id(process).to_string());
+            stuck.host = self.host_name.clone();
+            stuck.worker = processes.shown_id(process).to_string();
         }
         report.log.drain(..).for_each(|line| _ = log_line(&worker.name, &line));
         self.workflows.suspect(&report);

@@ -28,9 +28,11 @@ impl Controller {
     /// Lists the actors of all hosts that respond.
     pub(super) fn all_actors(&mut self) -> impl Future<Output = Page<ActorRow>> + use<> {
         let own = self.list_actors();
-        let (me, boot) = (self.here.node, self.here.boot);
+        let me = self.here.node;
+        let boot = self.here.boot;
         let others: Vec<_> = self.hosts().into_iter().filter(|host| host.node != me && !host.witness).collect();
-        let (convention, own_name) = (self.parts.convention.clone(), self.parts.config.name.clone());
+        let convention = self.parts.convention.clone();
+        let own_name = self.parts.config.name.clone();
         let asked = others.into_iter().map(|host| {
             let convention = convention.clone();
             let is_down = matches!(host.liveness, Liveness::Suspect | Liveness::Down);

@@ -30,7 +30,9 @@ pub(super) struct Losses {
 impl Controller {
     /// Releases the senders that wait for exited clients. It is batched, because it wakes every process of the cluster.
     pub(super) fn tell_lost_clients(&mut self) {
-        let (node, boot, blocks) = (self.here.node, self.here.boot, std::mem::take(&mut self.losses.of_clients));
+        let node = self.here.node;
+        let boot = self.here.boot;
+        let blocks = std::mem::take(&mut self.losses.of_clients);
         if !blocks.is_empty() {
             self.tell_lost(&blocks);
             self.parts.router.control_all(&FromAgent::Lost { node, boot, blocks, reason: Reason::WorkerLost });
@@ -66,7 +68,8 @@ impl Controller {
         }
         let batch = self.losses.by_host.get_mut(&to).and_then(|notices| notices.begin(BLOCKS_AT_ONCE));
         let Some((_, blocks)) = batch else { return };
-        let (boot, count) = (self.here.boot, blocks.len());
+        let boot = self.here.boot;
+        let count = blocks.len();
         self.call(
             to,
             PeerRequest::Lost { boot, blocks },

@@ -248,7 +248,8 @@ impl Controller {
 
     /// Runs until the agent has stopped.
     pub(crate) async fn run(mut self) -> Finish {
-        let (events, stop) = (self.events.clone(), self.parts.stop.clone());
+        let events = self.events.clone();
+        let stop = self.parts.stop.clone();
         if let Some(schedule) = self.parts.config.backups.clone() {
             ScheduledBackups::start(self.operator.clone(), schedule, self.parts.metrics.clone(), stop.clone());
         }

@@ -120,7 +120,8 @@ impl Controller {
         name: Arc<str>,
         then: impl FnOnce(&mut Self, Result<Option<NameRecord>, Refusal>) + Send + 'static,
     ) {
-        let (states, asked) = (self.parts.states.clone(), name.clone());
+        let states = self.parts.states.clone();
+        let asked = name.clone();
         self.begin(async move { states.look_up(&asked).await }, move |controller, known| {
             let record = known.map(|known| match known? {
                 KnownName::Recorded(record) => Some(*record),
@@ -152,7 +153,8 @@ impl Controller {
                 self.choose_host(HostRequest::new(spec, not), Box::new(then));
             }
             NameAction::AskHost { name, request, host, spec, intent } => {
-                let (convention, within) = (self.parts.convention.clone(), names::wait_of(&spec));
+                let convention = self.parts.convention.clone();
+                let within = names::wait_of(&spec);
                 let place = PeerRequest::Place { spec: Box::new(spec), intent };
                 let peer = (host, convention.link_peer(host));
                 let answer = async move { convention.call_over_link(peer, place, within).await };
@@ -225,14 +227,15 @@ impl Controller {
             self.processes.next_serial(&self.parts.router, worker)
         };
         let Some(serial) = serial else {
-            let (seat, why) =
-                (WorkerPlace { worker, serial: Serial(0), spare_epochs: 0 }, "the worker has just exited");
+            let seat = WorkerPlace { worker, serial: Serial(0), spare_epochs: 0 };
+            let why = "the worker has just exited";
             return self.on_name(NameEvent::Claimed { bid, seat, answer: Err(Refusal::new(Reason::WorkerLost, why)) });
         };
         // The grant reserves epochs for reactivations.
         let may_deactivate = self.processes.may_deactivate(worker, &bid.declaration);
         let spare_epochs = if may_deactivate { EPOCHS_PER_GRANT - 1 } else { 0 };
-        let (seat, convention) = (WorkerPlace { worker, serial, spare_epochs }, self.parts.convention.clone());
+        let seat = WorkerPlace { worker, serial, spare_epochs };
+        let convention = self.parts.convention.clone();
         let generation = convention.lease().borrow().generation;
         let claim = Claim {
             request: convention.next_request(),
@@ -253,7 +256,8 @@ impl Controller {
             command,
             Box::new(move |controller, answer| {
                 // A grant is void if its lease was lost in the meantime. By now the name is unplaced or belongs to another host.
-                let (lease, node) = (*controller.parts.convention.lease().borrow(), controller.here.node);
+                let lease = *controller.parts.convention.lease().borrow();
+                let node = controller.here.node;
                 let is_void = lease.generation != generation || lease.lost;
                 let answer = if is_void { Ok(Answer::Denied(Denied::LeaseOver { node, generation })) } else { answer };
                 controller.parts.metrics.names_granted.add(u64::from(matches!(answer, Ok(Answer::Granted { .. }))));

@@ -91,7 +91,7 @@ impl Controller {
         }
     }
 
-    fn select_own_actors(&mut self, query: ListQuery, reply: AdminReply) {
+    fn select_own_actors(&self, query: ListQuery, reply: AdminReply) {
         let local = self.inspector.local_workers(&self.processes, &|_| true);
         self.answer(reply, async move { Ok(local.actors(query).await) });
     }

@@ -222,7 +222,8 @@ impl Controller {
 
     /// Handles the loss of a local process, and notifies the senders on other hosts.
     pub(super) fn on_blocks_lost(&mut self, process: WorkerId, blocks: Vec<u64>) {
-        let (me, boot) = (self.here.node, self.here.boot);
+        let me = self.here.node;
+        let boot = self.here.boot;
         let client = self.processes.clients.get(&process).map(|client| client.has_children);
         if client.unwrap_or(true) {
             self.orphaned(&|parent| {

@@ -95,7 +95,9 @@ impl<T> Placer<T> {
     ) -> Result<NodeId, Refusal> {
         let HostRequest { spec, not, own, .. } = wish;
         let requires = processes.types.requires_of(spec)?;
-        let (type_name, on, near) = (&spec.type_name, spec.on.as_deref(), spec.near.map(|near| near.node));
+        let type_name = &spec.type_name;
+        let on = spec.on.as_deref();
+        let near = spec.near.map(|near| near.node);
         let query = PlacementQuery { type_name, requires: &requires, on, near, own: *own, not };
         let host = placement::choose(&query, hosts, &self.recent, random())
             .map_err(|none| self.no_host(spec, &none, hosts, processes))?;
@@ -178,7 +180,8 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn a_creation_waits_only_for_the_part_of_its_timeout_beyond_the_default() {
-        let (placer, patient) = (Placer::<()>::new("h1".into()), wish(TELL_WAIT * 3));
+        let placer = Placer::<()>::new("h1".into());
+        let patient = wish(TELL_WAIT * 3);
         assert!(!placer.may_wait(&wish(TELL_WAIT)) && placer.may_wait(&patient));
         advance(TELL_WAIT * 2).await;
         assert!(!placer.may_wait(&patient));
@@ -207,7 +210,8 @@ mod tests {
 
     #[test]
     fn a_refusal_distinguishes_an_unknown_type_from_one_under_review() {
-        let (mut placer, mut processes) = (Placer::<()>::new("h1".into()), ProcessTable::default());
+        let mut placer = Placer::<()>::new("h1".into());
+        let mut processes = ProcessTable::default();
         assert_eq!(placer.choose(&wish(TELL_WAIT), &[], &processes).unwrap_err().reason, Reason::NoSuchType);
         add_worker(&mut processes, UNIT, PROCESS, &["t"]);
         processes.gate.hold(PROCESS);
@@ -217,7 +221,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_creation_waits_briefly_for_news_of_other_hosts() {
         let hosts = [1, 2].map(|node| HostView { node: NodeId(node), liveness: Liveness::Up, ..HostView::default() });
-        let (wish, processes) = (wish(TELL_WAIT), ProcessTable::default());
+        let wish = wish(TELL_WAIT);
+        let processes = ProcessTable::default();
         assert!(wish.may_learn(NodeId(1), &hosts, &processes) && !wish.may_learn(NodeId(1), &hosts[..1], &processes));
         advance(FACTS_WAIT).await;
         assert!(!wish.may_learn(NodeId(1), &hosts, &processes));

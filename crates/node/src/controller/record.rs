@@ -146,7 +146,8 @@ impl ActorRecord {
 
     /// Returns the event for a durable actor that has stopped and is started again only by a message.
     pub(super) fn released(&self, name: &Arc<str>, release: Release) -> NameEvent<CreationReply> {
-        let (name, epoch) = (name.clone(), self.epoch);
+        let name = name.clone();
+        let epoch = self.epoch;
         match release {
             Release::Archive => NameEvent::Archived { name, epoch },
             Release::Dormant => NameEvent::Stopped { name, epoch, dormant: true },
@@ -172,8 +173,8 @@ mod tests {
     #[test]
     fn a_deleted_actor_frees_its_name_instead_of_becoming_dormant() {
         let policy = Policy { on_stop: OnStop::Dormant, ..Policy::default() };
-        let (mut record, name) =
-            (ActorRecord::anonymous(&by_key("t/key").unwrap(), policy, WorkerId(1)), "t/key".into());
+        let mut record = ActorRecord::anonymous(&by_key("t/key").unwrap(), policy, WorkerId(1));
+        let name = "t/key".into();
         assert!(matches!(record.stopped(&name), NameEvent::Stopped { dormant: true, .. }));
         record.is_deleted = true;
         assert!(matches!(record.stopped(&name), NameEvent::Stopped { dormant: false, .. }));

@@ -62,7 +62,8 @@ impl Controller {
             return false;
         }
         self.publish_load();
-        let (convention, mut others) = (&self.parts.convention, self.hosts());
+        let convention = &self.parts.convention;
+        let mut others = self.hosts();
         others.retain(|host| host.node != self.here.node && host.liveness == Liveness::Up);
         let keeps_a_replica = convention.directory(|directory| directory.state_copies().now.contains(&self.here.node));
         let has_moved = self.evacuation.moves.finished() > 0;

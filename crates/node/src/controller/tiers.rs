@@ -30,8 +30,9 @@ impl Controller {
             return self.parts.router.control(process, &FromAgent::Reloaded { serial, state: None });
         };
         self.processes.end_deactivation(process, serial);
-        let (states, router, metrics) =
-            (self.parts.states.clone(), self.parts.router.clone(), self.parts.metrics.clone());
+        let states = self.parts.states.clone();
+        let router = self.parts.router.clone();
+        let metrics = self.parts.metrics.clone();
         tokio::spawn(boxed(async move {
             let state = states.reload(name, id).await;
             metrics.actors_reactivated.add(u64::from(state.is_some()));

@@ -95,7 +95,8 @@ mod tests {
 
     #[test]
     fn a_host_gets_one_request_at_a_time_and_learns_of_a_lost_one() {
-        let (mut listeners, host) = (Listeners::default(), NodeId(2));
+        let mut listeners = Listeners::default();
+        let host = NodeId(2);
         listeners.set_remote([host].into());
         listeners.queue(&letter());
         assert_eq!(listeners.begin_requests(), [(host, vec![letter()])]);
@@ -108,7 +109,8 @@ mod tests {
 
     #[test]
     fn a_slow_listener_learns_what_it_missed_and_delays_no_other() {
-        let (slow, fast) = (WorkerId(1), WorkerId(2));
+        let slow = WorkerId(1);
+        let fast = WorkerId(2);
         let mut listeners = Listeners { local: [(slow, 0), (fast, 0)].into(), ..Listeners::default() };
         assert_eq!(listeners.offer(&letter(), |process, _| process == fast), 1);
         let mut received = Vec::new();

@@ -89,7 +89,8 @@ impl Operator {
             options.user.as_deref().map(|user| format!("{}@", &user[..user.floor_char_boundary(USER_BYTES_MAX)]));
         let by = format!("{}{}", user.unwrap_or_default().replace(char::is_control, " "), self.convention.name());
         let canary = options.canary.as_deref().map(|host| self.convention.host_named(host)).transpose()?;
-        let (request, name) = (Request { options: &options, target, canary, by, time: unix_now() }, &options.name);
+        let request = Request { options: &options, target, canary, by, time: unix_now() };
+        let name = &options.name;
         let mut has_aborted = false;
         loop {
             let directory = self.convention.directory(Directory::clone);
@@ -111,10 +112,8 @@ impl Operator {
                     {
                         continue;
                     }
-                    let (version, hosts) = (
-                        record.current.clone().unwrap_or_default(),
-                        running.hosts.iter().map(|host| host.node).collect(),
-                    );
+                    let version = record.current.clone().unwrap_or_default();
+                    let hosts = running.hosts.iter().map(|host| host.node).collect();
                     let verb = if options.dry_run { "would be" } else { "is" };
                     let changes = vec![format!("the rollout of version {} {verb} aborted", running.version.number)];
                     (

@@ -60,7 +60,8 @@ fn deployment_entry(name: &str, record: &DeploymentRecord, reports: &[Value]) ->
     let plans = reports.iter().filter_map(|report| HostPlan::deserialize(&report[PLANS][name]).ok());
     let plans: Vec<_> = plans.filter(|plan| plan.attempt == record.attempts).collect();
     let plan: BTreeSet<_> = plans.iter().flat_map(|plan| &plan.items).collect_tree();
-    let (current, rollout) = (record.current.as_ref(), record.rollout.as_ref());
+    let current = record.current.as_ref();
+    let rollout = record.rollout.as_ref();
     Deployment {
         name: name.to_owned(),
         version: current.map(|version| version.number),

@@ -227,11 +227,13 @@ impl Review {
 
     async fn check_removed_types(&self, directory: &Directory, plan: &mut Plan) -> Result<(), ReviewError> {
         let mut removed = RemovedTypes::new(directory, &self.name, &self.new.types);
-        let (mut after, mut has_more) = (None, removed.needs_states() && !self.duty.terms.force);
+        let mut after = None;
+        let mut has_more = removed.needs_states() && !self.duty.terms.force;
         while has_more {
             let (states, next) = self.states.page(after, false).await.map_err(ReviewError::StatesUnreadable)?;
             states.iter().for_each(|listed| removed.check_state(&listed.save));
-            (has_more, after) = (next.is_some(), next);
+            has_more = next.is_some();
+            after = next;
         }
         removed.finish(plan);
         Ok(())
@@ -252,7 +254,9 @@ impl Review {
         let total = replicas.iter().map(|replica| replica.states).max();
         let trials =
             StateTrials { router: self.router.clone(), questions: self.questions.clone(), worker: self.new.worker };
-        let (mut after, mut count, mut reported) = (None, 0, Instant::now() - PROGRESS_INTERVAL);
+        let mut after = None;
+        let mut count = 0;
+        let mut reported = Instant::now() - PROGRESS_INTERVAL;
         loop {
             let (states, next) = self.states.page(after, true).await.map_err(ReviewError::StatesUnreadable)?;
             check_page(&self.states, &states, |save, state| scan.check_state(&save.name, &save.type_name, state))
@@ -269,7 +273,8 @@ impl Review {
                     scan.check_tables(&pages, state).await.map_err(ReviewError::StatesUnreadable)?;
                 }
             }
-            (after, count) = (next, count + states.len() as u64);
+            after = next;
+            count += states.len() as u64;
             let is_running = |directory: &Directory| {
                 directory
                     .deployments()

@@ -92,12 +92,15 @@ impl WorkerReview {
                 consume_budget().await;
             }
         }
-        let (generation, allow_data_loss) = (convention.directory(Directory::version), self.allow_data_loss);
+        let generation = convention.directory(Directory::version);
+        let allow_data_loss = self.allow_data_loss;
         Ok(review.finish(&StartTerms { allow_data_loss, running, generation, time: unix_now() }))
     }
 
     async fn scan<'a>(&self, changed: &'a ChangedTypes) -> Result<StartReview<'a>, Refusal> {
-        let (mut review, mut after, states) = (changed.review(), None, &self.cluster.states);
+        let mut review = changed.review();
+        let mut after = None;
+        let states = &self.cluster.states;
         let mut has_more = changed.needs_states() && !states.is_unused();
         while has_more {
             let (page, next) = states.page(after, true).await?;
@@ -116,7 +119,8 @@ impl WorkerReview {
                     review.check_tables(&pages, state).await?;
                 }
             }
-            (has_more, after) = (next.is_some(), next);
+            has_more = next.is_some();
+            after = next;
         }
         Ok(review)
     }

@@ -93,7 +93,8 @@ fn time_writes(directory: &Path) -> io::Result<WriteTimes> {
 
 fn write(path: &Path) -> io::Result<Vec<Duration>> {
     let mut file = OpenOptions::new().create_new(true).write(true).mode(0o600).open(path)?;
-    let (begun, mut took) = (Instant::now(), Vec::with_capacity(WRITES));
+    let begun = Instant::now();
+    let mut took = Vec::with_capacity(WRITES);
     while took.len() < WRITES && begun.elapsed() < WRITING {
         let before = Instant::now();
         file.write_all(&[0; WRITE_BYTES])?;
@@ -154,7 +155,8 @@ mod tests {
 
     #[tokio::test]
     async fn a_hung_disk_times_out_and_is_not_checked_twice_at_once() {
-        let (dir, turn) = (tempfile::tempdir().unwrap(), DiskTurn::default());
+        let dir = tempfile::tempdir().unwrap();
+        let turn = DiskTurn::default();
         let _hanging = turn.clone().lock_owned().await;
         let disk = within(Duration::from_millis(20), dir.path().to_owned(), turn).await;
         assert_eq!(disk.failed.as_deref(), Some("the disk did not respond within 20ms"));

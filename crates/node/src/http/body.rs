@@ -31,7 +31,8 @@ impl BodyBudget {
             return Ok((to_bytes(body, most).await.map_err(|_| BodyError::TooBig)?, None));
         }
         let reserve = |bytes: usize| self.0.try_acquire_many(bytes as u32).map_err(|_| BodyError::Busy);
-        let (mut bytes, mut share) = (Vec::new(), reserve(0)?);
+        let mut bytes = Vec::new();
+        let mut share = reserve(0)?;
         while let Some(frame) = poll_fn(|cx| Pin::new(&mut body).poll_frame(cx)).await {
             let data = frame.map_err(|_| BodyError::TooBig)?.into_data().unwrap_or_default();
             let size = Some(bytes.len() + data.len()).filter(|size| *size <= most).ok_or(BodyError::TooBig)?;

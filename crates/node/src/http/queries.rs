@@ -105,7 +105,9 @@ pub(super) async fn rows(
     Path(target): Path<String>,
     Query(given_as): Query<Parameters>,
 ) -> Result<Response, HttpError> {
-    let (table, after, limit) = (given(given_as.table), given(given_as.after), limit(given_as.limit)?);
+    let table = given(given_as.table);
+    let after = given(given_as.after);
+    let limit = limit(given_as.limit)?;
     Ok(respond(shared.get(OperatorCommand::Rows { name: shared.stored_name(target), table, after, limit }).await?))
 }
 

@@ -47,7 +47,8 @@ pub(super) async fn return_delivery(
     Extension(caller): Extension<Caller>,
     Query(given): Query<Parameters>,
 ) -> Outcome {
-    let (id, force) = (given.id()?, switch("force", given.force.as_deref())?);
+    let id = given.id()?;
+    let force = switch("force", given.force.as_deref())?;
     intervene(&shared, caller, given.actor, Intervention::ReturnDelivery { id, force }).await
 }
 

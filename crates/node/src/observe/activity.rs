@@ -60,7 +60,8 @@ impl HostActivity {
             if self.totals.len() >= HANDLER_SERIES_MAX
                 && !self.totals.contains_key(&(figures.type_name.clone(), figures.message.clone()))
             {
-                (figures.type_name, figures.message) = (OTHER.to_owned(), OTHER.to_owned());
+                figures.type_name = OTHER.to_owned();
+                figures.message = OTHER.to_owned();
             }
             add_to(&mut self.totals, figures);
             self.history.entry(now - now % STEP_MS).or_default().merge(figures);
@@ -110,7 +111,8 @@ impl HostActivity {
     }
 
     pub(crate) fn stats(&self, now: u64) -> HostStats {
-        let (mut recent, mut actors) = (Series::new(), BTreeMap::<&str, ActorActivity>::new());
+        let mut recent = Series::new();
+        let mut actors = BTreeMap::<&str, ActorActivity>::new();
         for (_, report) in self.window.iter().filter(|(at, _)| at.abs_diff(now) < WINDOW_MS) {
             report.handlers.iter().for_each(|figures| add_to(&mut recent, figures));
             for actor in &report.actors {

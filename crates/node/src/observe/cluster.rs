@@ -76,7 +76,8 @@ impl Observer {
 
     /// Returns the newest records of these types that the other hosts have.
     pub(crate) async fn schemas(&self, types: Vec<String>) -> SchemaRecords {
-        let (me, mut newest) = (self.convention.me(), SchemaRecords::default());
+        let me = self.convention.me();
+        let mut newest = SchemaRecords::default();
         for (_, records) in self.ask(&HostQuery::Schemas(types), |node| node != me).await.given {
             newest.merge(records);
         }
@@ -94,7 +95,8 @@ impl Observer {
 
     /// Describes one type, or all types. If hosts differ during a rollout, this host's version is preferred.
     pub(crate) async fn describe_types(self, name: Option<String>) -> Result<Vec<TypeDetail>, Refusal> {
-        let (me, asked) = (self.convention.me(), HostQuery::DescribeTypes(name.clone()));
+        let me = self.convention.me();
+        let asked = HostQuery::DescribeTypes(name.clone());
         let mut found = self.ask::<Vec<TypeDetail>>(&asked, |node| node == me).await.given;
         if found.is_empty() {
             let text = "a worker of this host did not describe its types in time. Try again, or see `odeon workers`";

@@ -81,7 +81,8 @@ impl EventLog {
             if damaged > 0 {
                 warn!(file = %file.display(), lines = damaged, "skipping events that cannot be parsed");
             }
-            let ((sender, unwritten), kept) = (mpsc::sync_channel(UNWRITTEN_MAX), kept.clone());
+            let (sender, unwritten) = mpsc::sync_channel(UNWRITTEN_MAX);
+            let kept = kept.clone();
             let is_torn = earlier.last().is_some_and(|last| *last != b'\n');
             let writer = thread::Builder::new().name("odeon-events".to_owned());
             writer.spawn(move || write_events(&file, &unwritten, &kept, is_torn)).ok().map(|_| sender)
@@ -110,7 +111,8 @@ impl EventLog {
         for text in [&mut event.subject, &mut event.detail] {
             text.truncate(text.floor_char_boundary(TEXT_BYTES_MAX));
         }
-        let (time, mut kept) = (unix_millis(), self.kept.lock());
+        let time = unix_millis();
+        let mut kept = self.kept.lock();
         let event =
             Event { time, sequence: journal::next_sequence(kept.sequence, time), host: self.host.to_string(), ..event };
         kept.push(event.clone());
@@ -120,7 +122,8 @@ impl EventLog {
 
     /// Returns the recent events of one kind, the newest first.
     pub(crate) fn recent(&self, kind: EventKind, within: Duration) -> Vec<Event> {
-        let (from, mut kept) = (unix_millis().saturating_sub(within.as_millis() as u64), self.kept.lock());
+        let from = unix_millis().saturating_sub(within.as_millis() as u64);
+        let mut kept = self.kept.lock();
         let recent = kept.group(kind).iter().rev().take_while(|event| event.time >= from);
         recent.filter(|event| event.kind == kind).take(PROBLEMS_PER_KIND_MAX).cloned().collect()
     }
@@ -141,8 +144,8 @@ fn write_events(file: &Path, unwritten: &mpsc::Receiver<Event>, kept: &Mutex<Kep
             if bytes <= FILE_BYTES_MAX {
                 return Ok(());
             }
-            let (events, next) =
-                (kept.lock().select(|kept| kept.sequence <= event.sequence), file.with_extension("next"));
+            let events = kept.lock().select(|kept| kept.sequence <= event.sequence);
+            let next = file.with_extension("next");
             // It may be left from a crash.
             let _ = fs::remove_file(&next);
             append(&next, &events, false).and_then(|_| fs::rename(&next, file))
@@ -235,7 +238,8 @@ mod tests {
     #[test]
     fn a_change_that_all_hosts_see_is_listed_once_for_each_time_that_it_happens() {
         let seen = |kind, host: &str, time| Event { host: host.into(), time, ..event(kind, "h3", "") };
-        let (down, command) = (EventKind::HostDown, EventKind::Command);
+        let down = EventKind::HostDown;
+        let command = EventKind::Command;
         let events = [
             (down, "h2", 1100),
             (down, "h1", 1000),

@@ -65,7 +65,8 @@ impl Observer {
 
     /// Returns the details from the host `node`. The failures are from all hosts, because the actor may have moved.
     async fn ask_host(&self, node: NodeId, actor: &str, place: Option<Direct>) -> Result<ActorDetail, SilentHost> {
-        let (query, host) = (HostQuery::Inspect { actor: actor.to_owned(), place }, self.convention.host_name(node));
+        let query = HostQuery::Inspect { actor: actor.to_owned(), place };
+        let host = self.convention.host_name(node);
         let mut parts = self.ask_all::<ActorDetail>(&query).await.given;
         let mut last_failures: Vec<_> =
             parts.iter_mut().flat_map(|(_, part)| mem::take(&mut part.last_failures)).collect();
@@ -131,7 +132,8 @@ const A_TROUPE: &str = "a troupe (pool). `odeon troupes` on its host lists its m
 fn add_state(detail: &mut ActorDetail, save: &StateSave, hidden: &HiddenFields) {
     let Some(state) = &save.state else { return };
     if detail.type_name.is_empty() {
-        (detail.type_name, detail.epoch) = (save.type_name.to_string(), save.id.epoch);
+        detail.type_name = save.type_name.to_string();
+        detail.epoch = save.id.epoch;
     }
     match WorkflowRecord::of_state(&state.0) {
         Ok(record) => {

@@ -84,17 +84,16 @@ impl RecentLog {
         };
         text.truncate(text.floor_char_boundary(LINE_BYTES_MAX));
         text.shrink_to_fit();
-        let (bytes, mut lines) = (text.len(), self.0.lock());
+        let bytes = text.len();
+        let mut lines = self.0.lock();
         let time = unix_millis();
         let sequence = next_sequence(lines.iter().next_back().map_or(0, |last| last.sequence), time);
         lines.push(LogLine { time, sequence, host: String::new(), level, target: target.to_owned(), text }, bytes);
     }
 
     pub(crate) fn select(&self, query: &RecentQuery, host: &str) -> Vec<LogLine> {
-        let (from, field) = (
-            earliest(query, unix_millis()),
-            query.actor.as_ref().map(|actor| [format!("actor={actor}"), format!("actor={actor:?}")]),
-        );
+        let from = earliest(query, unix_millis());
+        let field = query.actor.as_ref().map(|actor| [format!("actor={actor}"), format!("actor={actor:?}")]);
         let matches = |line: &&LogLine| {
             line.time >= from
                 && query.level.is_none_or(|level| line.level <= level)

@@ -66,7 +66,8 @@ impl Observer {
     }
 
     async fn ask<T: DeserializeOwned>(&self, query: &HostQuery, is_asked: impl Fn(NodeId) -> bool) -> Answers<T> {
-        let (mut hosts, order) = (self.convention.hosts(), HostOrder::Query(json!(query).to_string()));
+        let mut hosts = self.convention.hosts();
+        let order = HostOrder::Query(json!(query).to_string());
         let wait = match query {
             HostQuery::DescribeTypes(_) => HOST_WAIT + host::DESCRIPTION_WAIT,
             _ => HOST_WAIT,
@@ -74,17 +75,21 @@ impl Observer {
         hosts.retain(|host| is_asked(host.node));
         hosts.sort_by(|one, other| one.name.cmp(&other.name));
         let asked = hosts.into_iter().map(|host| {
-            let (convention, order, node) = (self.convention.clone(), order.clone(), host.node);
+            let convention = self.convention.clone();
+            let order = order.clone();
+            let node = host.node;
             let can_answer = node == convention.me() || host.liveness != Liveness::Down;
             let within = if host.liveness == Liveness::Suspect { SUSPECT_WAIT } else { wait };
             let answer = async move { timeout(within, convention.order(node, order)).await.ok()?.ok() };
             (host.name, can_answer.then(|| tokio::spawn(boxed(answer))))
         });
-        let (asked, mut answers) = (asked.collect::<Vec<_>>(), Vec::new());
+        let asked = asked.collect::<Vec<_>>();
+        let mut answers = Vec::new();
         for (host, task) in asked {
             answers.push((host, if let Some(task) = task { task.await.ok().flatten() } else { None }));
         }
-        let (mut given, mut missing) = (Vec::new(), Vec::new());
+        let mut given = Vec::new();
+        let mut missing = Vec::new();
         for (host, answer) in answers {
             match answer.and_then(|answer| serde_json::from_value(answer).ok()) {
                 Some(answer) => given.push((host, answer)),

@@ -53,8 +53,8 @@ impl Observer {
         // The directory is in order, so one more than the limit shows whether another page follows.
         let recorded = query.select(matching.take(query.limit.map_or(usize::MAX, |limit| limit + 1)));
         let holders: Vec<_> = recorded.items.iter().filter_map(|record| record.0.holder).collect();
-        let (nodes, asked): (BTreeSet<_>, _) =
-            (holders.iter().map(|holder| holder.node).collect_tree(), HostQuery::Deactivated(holders));
+        let nodes: BTreeSet<_> = holders.iter().map(|holder| holder.node).collect_tree();
+        let asked = HostQuery::Deactivated(holders);
         let (answers, mut archived) =
             tokio::join!(self.ask::<Vec<Direct>>(&asked, |node| nodes.contains(&node)), self.archived(&query));
         archived.items.retain(|row| directory.name(&row.name).is_none());

@@ -72,7 +72,8 @@ fn histogram(text: &mut String, name: &str, labels: &str, histogram: &Histogram)
             histogram.count_up_to(bucket)
         );
     }
-    let (count, sum) = (histogram.count(), histogram.seconds);
+    let count = histogram.count();
+    let sum = histogram.seconds;
     _ = writeln!(text, "{name}_bucket{{{labels},le=\"+Inf\"}} {count}");
     _ = writeln!(text, "{name}_sum{{{labels}}} {sum}\n{name}_count{{{labels}}} {count}");
 }
@@ -85,7 +86,8 @@ mod tests {
 
     #[test]
     fn buckets_are_cumulative_and_labels_are_escaped() {
-        let (mut host, mut text) = (HostActivity::default(), String::new());
+        let mut host = HostActivity::default();
+        let mut text = String::new();
         host.add(WorkerId(1), report("a\"b", 7), 0);
         render(&mut text, &host);
         for line in [

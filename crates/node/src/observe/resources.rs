@@ -30,7 +30,8 @@ pub(crate) async fn sample(data: PathBuf, metrics: Arc<Metrics>, convention: Con
         };
         let Some((resources, ticks)) = run_blocking(sample).await else { return };
         convention.set_disk_full(resources.disk_free_bytes.is_some_and(reserve::is_full));
-        (*metrics.resources.lock(), earlier) = (resources, ticks);
+        *metrics.resources.lock() = resources;
+        earlier = ticks;
         sleep(INTERVAL).await;
     }
 }
@@ -40,7 +41,9 @@ fn text_of(path: &str) -> String {
 }
 
 fn read(data: &Path, earlier: Option<Ticks>) -> (HostResources, Option<Ticks>) {
-    let (ticks, memory, disk) = (ticks(&text_of("/proc/stat")), memory(text_of), rustix::fs::statvfs(data).ok());
+    let ticks = ticks(&text_of("/proc/stat"));
+    let memory = memory(text_of);
+    let disk = rustix::fs::statvfs(data).ok();
     let idle = |(now, earlier): (Ticks, Ticks)| {
         (100 * now.0.saturating_sub(earlier.0)).checked_div(now.1.checked_sub(earlier.1)?)
     };
@@ -61,8 +64,10 @@ fn ticks(stat: &str) -> Option<Ticks> {
 
 /// Returns the size and the available part of the memory, within the limit of the agent's control group.
 fn memory(text_of: impl Fn(&str) -> String) -> Option<(u64, u64)> {
-    let (info, groups) = (text_of("/proc/meminfo"), text_of("/proc/self/cgroup"));
-    let (all, free) = (value_of(&info, "MemTotal:")? << 10, value_of(&info, "MemAvailable:")? << 10);
+    let info = text_of("/proc/meminfo");
+    let groups = text_of("/proc/self/cgroup");
+    let all = value_of(&info, "MemTotal:")? << 10;
+    let free = value_of(&info, "MemAvailable:")? << 10;
     let group_of = |marker: &str| groups.lines().find_map(|line| Some(line.split_once(marker)?.1)).unwrap_or_default();
     let limit_in = |folder: String, [limit, used, cached]: [&str; 3]| {
         let file = |name| text_of(&format!("{folder}/memory.{name}"));

@@ -39,7 +39,8 @@ pub(super) fn combine(hosts: Vec<(String, HostStats)>, now: u64) -> Stats {
 }
 
 fn handlers(hosts: &[(String, HostStats)]) -> Vec<HandlerStats> {
-    let (mut recent, mut totals) = (Series::new(), Series::new());
+    let mut recent = Series::new();
+    let mut totals = Series::new();
     for (figures, count, errors) in hosts.iter().flat_map(|(_, part)| &part.handlers) {
         add_to(&mut recent, figures);
         add_to(&mut totals, &HandlerActivity { count: *count, errors: *errors, ..figures.clone() });
@@ -68,7 +69,8 @@ fn history(hosts: &[(String, HostStats)], now: u64) -> Vec<StatsPoint> {
     let first = sums.keys().next().map_or(current, |first| current.saturating_sub(STEPS * STEP_MS).max(*first));
     let point = |time| {
         let sum = sums.remove(&time).unwrap_or_default();
-        let (rate, error_rate) = (per_second(sum.count, STEP_MS), per_second(sum.errors, STEP_MS));
+        let rate = per_second(sum.count, STEP_MS);
+        let error_rate = per_second(sum.errors, STEP_MS);
         StatsPoint { time, rate, error_rate, handler_ms: sum.handler.percentiles() }
     };
     (first..current).step_by(STEP_MS as usize).map(point).collect()
@@ -82,7 +84,8 @@ mod tests {
 
     #[test]
     fn rates_cover_the_window_on_all_hosts_and_totals_cover_everything() {
-        let (mut one, mut other) = (HostActivity::default(), HostActivity::default());
+        let mut one = HostActivity::default();
+        let mut other = HostActivity::default();
         one.add(WorkerId(1), report("Old", 50), 101_000);
         for now in (111_000..=120_000).step_by(1000) {
             one.add(WorkerId(1), report("Hot", 100), now);

@@ -112,7 +112,8 @@ fn unix_nanos() -> u64 {
 }
 
 async fn export(url: Uri, host: String, mut spans: mpsc::Receiver<Span>) {
-    let (mut batch, mut is_failing) = (Vec::new(), false);
+    let mut batch = Vec::new();
+    let mut is_failing = false;
     while spans.recv_many(&mut batch, BATCH_SPANS_MAX).await > 0 {
         let posted = timeout(EXPORT_TIMEOUT, post(&url, document(&host, &batch).to_string())).await;
         let failure = posted.unwrap_or_else(|_| Err("it did not respond in time".into())).err();

@@ -43,7 +43,8 @@ impl OperatorService {
     }
 
     pub(crate) async fn evict(self, host: String, removal: Removal) -> Result<EvictReply, Refusal> {
-        let (convention, states) = (&self.convention, &self.states);
+        let convention = &self.convention;
+        let states = &self.states;
         let node = convention.host_named(&host)?;
         let progress = self.operations.begin(removal.label(&format!("evict {host}")))?;
         if !removal.force {
@@ -79,7 +80,8 @@ impl OperatorService {
 
     /// Returns once this host can stop its actors and leave the cluster without a loss.
     pub(crate) async fn prepare_to_leave(self, removal: Removal) -> Result<(), Refusal> {
-        let (convention, states) = (&self.convention, &self.states);
+        let convention = &self.convention;
+        let states = &self.states;
         let progress = self.operations.begin(removal.label("leave"))?;
         convention.may_leave().await?;
         if !removal.force {

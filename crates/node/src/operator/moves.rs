@@ -59,8 +59,12 @@ impl OperatorService {
                 format!("{target}: only an actor with a global name can move"),
             ));
         };
-        let (to, convention, name, host) = (convention.host_named(&host)?, &convention, &name, &host);
-        let (mut anew, latest) = (false, move_targets.set(name, to));
+        let to = convention.host_named(&host)?;
+        let convention = &convention;
+        let name = &name;
+        let host = &host;
+        let mut anew = false;
+        let latest = move_targets.set(name, to);
         let mut has_waited = false;
         // The actor may stop or start by itself in the meantime.
         for attempt in 0..6 {
@@ -160,7 +164,8 @@ mod tests {
 
     #[test]
     fn an_earlier_move_sees_the_target_of_a_later_one_that_has_finished() {
-        let (targets, [name, other]) = (MoveTargets::default(), ["a", "b"].map(Arc::from));
+        let targets = MoveTargets::default();
+        let [name, other] = ["a", "b"].map(Arc::from);
         let earlier = targets.set(&name, NodeId(1));
         targets.set(&name, NodeId(2));
         targets.set(&other, NodeId(3));

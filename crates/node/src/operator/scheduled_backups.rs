@@ -43,7 +43,8 @@ impl ScheduledBackups {
     }
 
     async fn run(&self) {
-        let (folder, interval) = (self.folder.clone(), self.schedule.interval);
+        let folder = self.folder.clone();
+        let interval = self.schedule.interval;
         // The files determine the schedule, so that restarts neither skip a backup nor displace the older ones.
         let mut newest = run_blocking(move || folder.newest(wall())).await.flatten();
         let publish = |newest, failure| *self.metrics.backups.lock() = Some(BackupStatus { interval, newest, failure });
@@ -95,7 +96,8 @@ impl ScheduledBackups {
     }
 
     async fn prune(&self, now: SystemTime) -> Result<(), Refusal> {
-        let (folder, keep) = (self.folder.clone(), self.schedule.keep);
+        let folder = self.folder.clone();
+        let keep = self.schedule.keep;
         blocking(move || folder.prune(keep, now)).await
     }
 }

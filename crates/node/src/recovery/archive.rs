@@ -177,7 +177,8 @@ impl<R: Read> ArchiveReader<R> {
 
     fn read_format_1(&mut self) -> Result<Backup, BackupError> {
         let length = self.read_length()?;
-        let (checksum, body) = (self.read_exactly(32)?, self.read_exactly(length)?);
+        let checksum = self.read_exactly(32)?;
+        let body = self.read_exactly(length)?;
         if checksum != blake3::hash(&body).as_bytes() {
             return Err(self.damaged("its checksum does not match".to_owned()));
         }
@@ -231,7 +232,8 @@ impl<R: Read> ArchiveReader<R> {
 
 #[cfg(any(test, feature = "simulation"))]
 fn read_all(bytes: &[u8]) -> Result<(Backup, usize), BackupError> {
-    let ((backup, mut reader), mut sections) = (ArchiveReader::new(Path::new("backup"), bytes)?, 0);
+    let (backup, mut reader) = ArchiveReader::new(Path::new("backup"), bytes)?;
+    let mut sections = 0;
     while reader.next_section()?.is_some() {
         sections += 1;
     }

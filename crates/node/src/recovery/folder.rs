@@ -90,7 +90,8 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         let at = |day: u64| SystemTime::UNIX_EPOCH + Duration::from_secs(day * 86_400 + 3723);
         let of = |cluster, host| BackupFolder::new(root.path(), ConventionId(cluster), host);
-        let (folder, partial) = (of(1, "h1"), |file: PathBuf| file.with_extension("backup.new"));
+        let folder = of(1, "h1");
+        let partial = |file: PathBuf| file.with_extension("backup.new");
         let removed = [folder.file_at(at(1)), folder.file_at(at(2)), partial(folder.file_at(at(3)))];
         let kept = [
             folder.file_at(at(40)),

@@ -51,7 +51,8 @@ impl Output {
                 Ok(slot.insert(blocking(move || writer.write(&section).map(|()| writer)).await?).bytes())
             }
             Self::Stream(slot, sender) => {
-                let (mut encoder, mut bytes) = (slot.take().ok_or_else(stopping)?, Vec::new());
+                let mut encoder = slot.take().ok_or_else(stopping)?;
+                let mut bytes = Vec::new();
                 let encode = move || encoder.write(&section, &mut bytes, Path::new(STREAM)).map(|()| (encoder, bytes));
                 let (encoder, bytes) = blocking(encode).await?;
                 sender.send(&bytes).await?;

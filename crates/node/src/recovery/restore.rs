@@ -126,7 +126,8 @@ pub struct Restored {
 /// See [`RestoreError`]. If the backup is damaged or the convention is running, nothing has been written.
 pub async fn restore(request: &RestoreRequest, progress: &mut dyn FnMut(&str, u64)) -> Result<Restored, RestoreError> {
     let (backup, reader) = ArchiveReader::open(&request.file)?;
-    let (authority, key) = (authority_of(&backup)?, NodeKey::create().map_err(|error| unusable(&error))?);
+    let authority = authority_of(&backup)?;
+    let key = NodeKey::create().map_err(|error| unusable(&error))?;
     if !request.force {
         let asker = probe::asker(key.clone(), &authority).map_err(|error| unusable(&error))?;
         let mut living = probe::living(&asker, &backup.directory, &backup.nodes, &request.join).await;
@@ -150,11 +151,14 @@ pub(super) async fn write_data_directory(
     files: &HostFiles,
     progress: &mut dyn FnMut(&str, u64),
 ) -> Result<Restored, RestoreError> {
-    let ((backup, reader), (authority, key), data) = (archive, keys, &request.data);
+    let (backup, reader) = archive;
+    let (authority, key) = keys;
+    let data = &request.data;
     let contents = verify(reader, &mut |bytes| progress("checking", bytes))?;
     let belonging = belong(&backup, authority, key).map_err(|error| unusable(&error))?;
     let beginning = beginning(&backup, joiner(key, &request.name), later_than(backup.recovery))?;
-    let (lock, staged) = (lock_empty(data)?, files.states.sibling("states.redb.new"));
+    let lock = lock_empty(data)?;
+    let staged = files.states.sibling("states.redb.new");
     let (target, states) = state_target(request, &backup, contents, files, &staged).await?;
     let has_replica = matches!(target, StateTarget::Replica(_));
     let builds = BuildStore::new(data, matches!(files.log, Medium::Simulated(_)));
@@ -306,7 +310,9 @@ pub(super) mod tests {
             ca_key: Secret(authority.to_pem().into_bytes()),
             founder,
         });
-        let (taken, host, nodes) = (unix_now(), "one".to_owned(), vec![NodeId(1)]);
+        let taken = unix_now();
+        let host = "one".to_owned();
+        let nodes = vec![NodeId(1)];
         Backup { convention, taken, host, recovery: 3, term: 5, index: 40, nodes, roots, directory }
     }
 
@@ -320,7 +326,9 @@ pub(super) mod tests {
     }
 
     async fn restore(file: &Path, data: &Path, name: &str, force: bool) -> Result<Restored, RestoreError> {
-        let (file, data, name) = (file.to_owned(), data.to_owned(), name.to_owned());
+        let file = file.to_owned();
+        let data = data.to_owned();
+        let name = name.to_owned();
         super::restore(&RestoreRequest { file, data, name, force, ..RestoreRequest::default() }, &mut |_, _| {}).await
     }
 

@@ -51,7 +51,8 @@ impl BackupStreams {
         B: FnOnce(BackupSender) -> F,
         F: Future<Output = Result<BackupReport, Refusal>>,
     {
-        let ((sender, receiver), streams) = (mpsc::channel(1), self.clone());
+        let (sender, receiver) = mpsc::channel(1);
+        let streams = self.clone();
         self.0.lock().insert(id, Arc::new(receiver.into()));
         let run = async move {
             let end = backup(BackupSender(sender.clone())).await.map(BackupPart::End);

@@ -361,7 +361,8 @@ impl Survivor {
         };
         // A superseded host's name directory does not reflect the recovery that it missed.
         let before = if self.belonging.superseded { self.kept.recovery } else { self.newest_recovery() };
-        let (number, lost) = (later_than(self.newest_recovery()), self.lost().into_iter().collect());
+        let number = later_than(self.newest_recovery());
+        let lost = self.lost().into_iter().collect();
         let recovery = DirectoryRecovery { keeper, lost, number, before };
         let directory = self.kept.directory.recovered(&recovery).map_err(denied)?;
         Ok(Beginning {
@@ -403,7 +404,8 @@ mod tests {
 
     /// Creates the data directory of a cluster's only voter.
     fn voter() -> TempDir {
-        let (dir, key) = (tempfile::tempdir().unwrap(), NodeKey::create().unwrap());
+        let dir = tempfile::tempdir().unwrap();
+        let key = NodeKey::create().unwrap();
         let founder = Joiner {
             node: key.node(),
             key_hash: key.public().hash(),
@@ -450,7 +452,8 @@ mod tests {
 
     #[test]
     fn looking_at_a_survivor_keeps_the_time_of_its_last_write() {
-        let (dir, time) = (voter(), SystemTime::UNIX_EPOCH + Duration::from_secs(1000));
+        let dir = voter();
+        let time = SystemTime::UNIX_EPOCH + Duration::from_secs(1000);
         fs::File::open(dir.path().join("directory.redb")).unwrap().set_modified(time).unwrap();
         for _ in 0..2 {
             assert_eq!(Survivor::read(dir.path(), false, None).unwrap().kept().written, Some(time));

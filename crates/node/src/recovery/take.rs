@@ -36,7 +36,8 @@ pub(crate) async fn take_backup(
                     `odeon backup --without-states`";
         return Err(Refusal::new(Reason::NoQuorum, text));
     }
-    let (file, mut output) = (target.path().to_owned(), Output::open(target).await?);
+    let file = target.path().to_owned();
+    let mut output = Output::open(target).await?;
     let cut = match without_states || states.is_unused() {
         true => None,
         false => {
@@ -45,7 +46,9 @@ pub(crate) async fn take_backup(
     };
     // The directory is taken after the states, so that it has their names.
     let (backup, fresh) = directory().await?;
-    let (names, hosts, mut needed) = (backup.names(), backup.hosts(), backup.directory.needed_builds());
+    let names = backup.names();
+    let hosts = backup.hosts();
+    let mut needed = backup.directory.needed_builds();
     let is_consistent = cut.as_ref().map(StateCut::is_consistent);
     if !without_quorum && (!fresh || is_consistent == Some(false)) {
         let text = "no quorum of the voters or of the state replicas is reachable, so the backup could lack acknowledged \
@@ -82,7 +85,8 @@ pub(crate) async fn take_backup(
 
 async fn write_states(output: &mut Output, mut cut: StateCut, progress: &Progress) -> Result<u64, Refusal> {
     output.write(Section::BeginStates { is_consistent: cut.is_consistent() }).await?;
-    let (total, mut count) = (cut.states().map(|total| format!(" of {total}")).unwrap_or_default(), 0);
+    let total = cut.states().map(|total| format!(" of {total}")).unwrap_or_default();
+    let mut count = 0;
     loop {
         let page =
             cut.next_page().await.map_err(|why| Refusal::new(Reason::Unreachable, format!("backup failed: {why}")))?;

@@ -24,7 +24,8 @@ pub struct BackupContents {
 
 /// Reads the whole file, so that nothing is written from a damaged one.
 pub(super) fn verify(mut reader: ArchiveReader, progress: &mut dyn FnMut(u64)) -> Result<BackupContents, BackupError> {
-    let (mut contents, mut last_build) = (BackupContents::default(), None);
+    let mut contents = BackupContents::default();
+    let mut last_build = None;
     while let Some(section) = reader.next_section()? {
         match section {
             Section::BeginStates { is_consistent } => {
@@ -77,7 +78,8 @@ pub(super) async fn unpack(
     builds: &BuildStore,
     progress: &mut dyn FnMut(u64),
 ) -> Result<(), RestoreError> {
-    let ((_, mut reader), mut upload) = (ArchiveReader::open(file)?, None);
+    let (_, mut reader) = ArchiveReader::open(file)?;
+    let mut upload = None;
     let unwritable = |error: BuildError| RestoreError::Write(error.to_string());
     while let Some(section) = reader.next_section()? {
         match section {

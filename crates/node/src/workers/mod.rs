@@ -80,7 +80,8 @@ impl Kit {
     /// Does the same as [`Self::connect`] for any kind of process.
     pub(crate) fn connect_as(&self, greeting: ProcessGreeting) -> Socket {
         let (ours, theirs) = self.router.link_inside();
-        let (kit, id) = (self.clone(), self.next_id());
+        let kit = self.clone();
+        let id = self.next_id();
         self.router.spawn(async move {
             if let Err(why) = greet(&kit, id, greeting, ours).await {
                 warn!(process = %id, "link closed: {why}");
@@ -159,7 +160,8 @@ impl UnitTask {
     async fn run(mut self) {
         let mut backoff = RestartDelay::default();
         loop {
-            (self.after, self.admitted) = (None, None);
+            self.after = None;
+            self.admitted = None;
             let why = self.run_once().await.err();
             if let Some(why) = &why {
                 warn!(worker = self.launch.name, "worker {}: {why}", self.launch.program().display());
@@ -196,7 +198,8 @@ impl UnitTask {
     /// Runs one process from launch to exit. An error is one line with the cause and any advice.
     async fn run_once(&mut self) -> Result<(), String> {
         let id = self.kit.next_id();
-        let (tail, earlier_kills) = (Tail::default(), oom_kills());
+        let tail = Tail::default();
+        let earlier_kills = oom_kills();
         let started = self.kit.spawner.start_process(&self.launch, &tail).await;
         let mut process = started.map_err(|error| match self.launch.interpreter() {
             Some(python) => format!("its interpreter {} cannot be started: {error}", python.display()),
@@ -217,7 +220,8 @@ impl UnitTask {
             }
         };
         process.rest_of_output().await;
-        let (asked, cause) = (end.asked, end.cause.clone());
+        let asked = end.asked;
+        let cause = end.cause.clone();
         self.kit.events.push(WorkerEvent::ProcessEnded {
             unit: self.unit,
             worker: id,
@@ -248,7 +252,9 @@ impl UnitTask {
     async fn admit(&mut self, id: WorkerId, process: &mut WatchedProcess) -> Result<(), StartupError> {
         let socket = process.take_socket().ok_or(StartupError::NoSocket)?;
         let (done, mut result) = oneshot::channel();
-        let (unit, kit, pid) = (self.unit, self.kit.clone(), process.pid());
+        let unit = self.unit;
+        let kit = self.kit.clone();
+        let pid = process.pid();
         self.kit.router.spawn(async move {
             let admitted = match socket.open() {
                 Ok(socket) => greet(&kit, id, ProcessGreeting::Worker { unit, pid }, socket)
@@ -278,7 +284,8 @@ impl UnitTask {
     }
 
     async fn watch(&mut self, id: WorkerId, process: &mut WatchedProcess) -> ProcessEnd {
-        let (mut grace, mut stopped) = (None, None);
+        let mut grace = None;
+        let mut stopped = None;
         let mut checks = time::interval(POLL_INTERVAL);
         loop {
             let deadline = async {

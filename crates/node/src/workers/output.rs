@@ -85,7 +85,8 @@ fn split_level(line: &str) -> (u8, &str) {
 }
 
 async fn lines<R: AsyncRead + Unpin>(stream: R, mut each: impl FnMut(String)) -> io::Result<()> {
-    let (mut reader, mut line) = (BufReader::with_capacity(LINE_BYTES_MAX, stream), Vec::new());
+    let mut reader = BufReader::with_capacity(LINE_BYTES_MAX, stream);
+    let mut line = Vec::new();
     loop {
         let (taken, ends) = {
             let chunk = reader.fill_buf().await?;

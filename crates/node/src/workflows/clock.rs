@@ -61,9 +61,13 @@ pub(super) async fn run(workflows: &Workflows, on_change: impl Fn()) {
         () = workflows.convention.ready() => {}
         _ = lease.changed() => {}
     }
-    let (began, mut confirmed, mut is_corrected) = (now(), None::<Confirmed>, false);
+    let began = now();
+    let mut confirmed = None::<Confirmed>;
+    let mut is_corrected = false;
     loop {
-        let (own, before, voters) = (own_offset(), workflows.clock(), workflows.convention.voters());
+        let own = own_offset();
+        let before = workflows.clock();
+        let voters = workflows.convention.voters();
         let is_current = |confirmed: &Confirmed| {
             let is_recent = now().since(confirmed.at) < COMPARE_INTERVAL && confirmed.voters == voters;
             // Otherwise, removing one of three hosts could leave the voter with the wrong clock to decide.

@@ -31,7 +31,8 @@ impl Workflows {
             }
             Err(error) => return Err(Refusal::new(Reason::Protocol, format!("{target}: {error}"))),
         };
-        let (began, mut has_existed) = (Instant::now(), false);
+        let began = Instant::now();
+        let mut has_existed = false;
         let request = if force { WorkflowRequest::ForceDelete } else { WorkflowRequest::Delete };
         while began.elapsed() < DELETE_WAIT {
             let record = self.states.record_for_deletion(&name).await?;
@@ -129,7 +130,8 @@ impl Workflows {
 
     /// Waits until the instance that has deleted its state has given up its name. A new actor may have the name by then.
     async fn until_freed(&self, name: &str) -> Result<(), Refusal> {
-        let (began, local) = (Instant::now(), self.convention.directory(|directory| Some(directory.name(name)?.epoch)));
+        let began = Instant::now();
+        let local = self.convention.directory(|directory| Some(directory.name(name)?.epoch));
         let mut record = self.convention.linear_read_name(name).await?;
         let Some(epoch) = record.as_ref().map(|record| record.epoch).or(local) else { return Ok(()) };
         while record.is_some_and(|record| record.epoch == epoch) && began.elapsed() < END_WAIT {

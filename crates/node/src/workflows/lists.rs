@@ -133,7 +133,9 @@ impl Workflows {
         let page = self.states.due_page(after.as_deref().map(parse_position).transpose()?, until).await?;
         let end = page.entries.last().filter(|_| page.has_more).map_or(UnixMillis::MAX, |(due, _)| *due);
         let mut listed = BTreeSet::new();
-        let (mut rows, mut has_more, mut last) = (Vec::<(Option<UnixMillis>, T)>::new(), page.has_more, None);
+        let mut rows = Vec::<(Option<UnixMillis>, T)>::new();
+        let mut has_more = page.has_more;
+        let mut last = None;
         for entries in page.entries.chunks(READS_AT_ONCE) {
             if rows.len() >= ROWS_MAX {
                 has_more = true;

@@ -62,7 +62,8 @@ fn is_on_duty(Workflows { convention, states, clock, .. }: &Workflows) -> bool {
 }
 
 async fn wake_on_time(workflows: &Workflows, woken_until: &AtomicU64) {
-    let (mut wakes, mut after) = (Wakes::new(workflows), None::<DueEntry>);
+    let mut wakes = Wakes::new(workflows);
+    let mut after = None::<DueEntry>;
     loop {
         if !is_on_duty(workflows) {
             after = None;
@@ -97,9 +98,11 @@ fn is_running(workflows: &Workflows, name: &str) -> bool {
 }
 
 async fn wake_overdue(workflows: &Workflows, woken_until: &AtomicU64) {
-    let (mut wakes, mut backoff) = (Wakes::new(workflows), WakeBackoff::default());
+    let mut wakes = Wakes::new(workflows);
+    let mut backoff = WakeBackoff::default();
     loop {
-        let (mut after, mut oldest) = (None, None);
+        let mut after = None;
+        let mut oldest = None;
         let until = woken_until.load(Ordering::Relaxed).min(workflows.now().saturating_sub(millis(OVERDUE_AFTER)));
         while is_on_duty(workflows)
             && let Some(DuePage { entries, has_more, .. }) = wakes.read(after.take(), until).await

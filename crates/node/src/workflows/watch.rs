@@ -15,7 +15,8 @@ impl Workflows {
     /// Takes the suspects in a worker's report, and counts its skipped runs.
     pub(crate) fn suspect(&self, report: &Activity) {
         self.metrics.task_runs_skipped.add(report.skipped_runs);
-        let (now, mut watchlist) = (self.now(), self.watchlist.lock());
+        let now = self.now();
+        let mut watchlist = self.watchlist.lock();
         report.delayed.iter().for_each(|name| watchlist.suspect(name, now));
         report.large.iter().for_each(|name| watchlist.suspect_large(name, now));
     }

@@ -230,7 +230,9 @@ fn one_host_keeps_its_directory_over_a_restart() {
     assert!(host.handle.lease().borrow().pause_at > now());
     let token = host.token(Role::Member);
     assert!(token.starts_with("odeon1-member-"));
-    let (id, me, boot) = (host.handle.id(), host.handle.me(), host.handle.boot());
+    let id = host.handle.id();
+    let me = host.handle.me();
+    let boot = host.handle.boot();
 
     let host = host.restart(|_| {});
     host.ready();
@@ -385,7 +387,8 @@ fn a_leader_that_stops_is_replaced() {
 #[test]
 fn unknown_hosts_are_refused_with_a_one_line_error() {
     log();
-    let (one, other) = (Host::form("one"), Host::form("other"));
+    let one = Host::form("one");
+    let other = Host::form("other");
     one.ready();
     other.ready();
     let refusal = |joined: Result<Host, ConventionStartError>| {
@@ -533,7 +536,8 @@ fn the_only_voter_leaves_once_another_votes() {
 #[test]
 fn a_join_address_of_another_cluster_is_refused() {
     log();
-    let (one, other) = (Host::form("one"), Host::form("other"));
+    let one = Host::form("one");
+    let other = Host::form("other");
     one.ready();
     other.ready();
     let there = other.handle.listens_on().to_string();

@@ -30,7 +30,8 @@ fn listen(process: &Process, listen: bool) {
 #[tokio::test(flavor = "multi_thread")]
 async fn dead_letters_reach_another_host_only_while_it_has_a_listener() {
     let hosts = hosts(2).await;
-    let (near, far) = (Process::client(&hosts[0].agent).await, Process::client(&hosts[1].agent).await);
+    let near = Process::client(&hosts[0].agent).await;
+    let far = Process::client(&hosts[1].agent).await;
     let _worker = Process::worker(&hosts[1].agent, &[("t.taker", Policy::default())]).await;
     hosts[0].sees_type("t.taker").await;
     // Without a listener, the dead letter is reported neither now nor later.
@@ -89,7 +90,8 @@ async fn reporting_includes_new_hosts_and_stops_when_the_listener_dies() {
 #[tokio::test(flavor = "multi_thread")]
 async fn dead_letters_over_the_rate_limit_are_only_counted() {
     let (agent, _dir) = agent("h1").await;
-    let (sender, listener) = (Process::client(&agent).await, Process::client(&agent).await);
+    let sender = Process::client(&agent).await;
+    let listener = Process::client(&agent).await;
     listen(&listener, true);
     sender.letters_wanted(true, 1).await;
     let send = |number: usize| sender.send(&to_nobody(&sender, number.to_string().as_bytes()).1);

@@ -100,7 +100,8 @@ async fn the_first_message_starts_a_name_and_order_is_kept() {
     let send = |sequence| {
         let frame = client.named(Kind::Tell, "t.named/key", true, 0);
         let mut header = frame.header;
-        (header.flow, header.sequence) = (1, sequence);
+        header.flow = 1;
+        header.sequence = sequence;
         client.send(&frame.with_header(header));
     };
     (0..50).for_each(send);
@@ -189,7 +190,8 @@ async fn a_dormant_actors_unhandled_messages_reach_its_next_instance_first() {
     let tell = |sequence| {
         let frame = client.named(Kind::Tell, "t.dormant/k", false, 0);
         let mut header = frame.header;
-        (header.flow, header.sequence) = (1, sequence);
+        header.flow = 1;
+        header.sequence = sequence;
         frame.with_header(header)
     };
     create(&client, spec("t.dormant", Some("t.dormant/k"))).await.unwrap();
@@ -203,7 +205,9 @@ async fn a_dormant_actors_unhandled_messages_reach_its_next_instance_first() {
     client.send(&tell(2));
     for frame in [worker.all_got()[0].frame.clone(), left] {
         let mut header = frame.header;
-        (header.kind, header.to, header.from) = (Kind::Returned, frame.header.from, frame.header.to);
+        header.kind = Kind::Returned;
+        header.to = frame.header.from;
+        header.from = frame.header.to;
         let extensions =
             [Extension::To("t.dormant/k"), Extension::Reason { reason: Reason::ActorStopped, text: "it stopped" }];
         worker.send(&Frame::new(header, &extensions, &frame.body()));

@@ -278,7 +278,8 @@ async fn a_client_that_never_reads_its_replies_is_disconnected() {
     // Each reply quotes the unknown command.
     let json = format!(r#"{{"command":"{}"}}"#, "x".repeat(256 << 10));
     let request = common::control(&ToAgent::Admin { request: 1, json });
-    let (begun, mut sent) = (Instant::now(), 0);
+    let begun = Instant::now();
+    let mut sent = 0;
     for number in 1.. {
         if rogue.writer.write_all(request.bytes()).await.is_err() {
             break;

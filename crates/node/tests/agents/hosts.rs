@@ -76,7 +76,8 @@ async fn a_name_resolves_to_one_actor_on_every_host() {
             (client, request)
         })
         .collect();
-    let (mut created, mut places) = (0, Vec::new());
+    let mut created = 0;
+    let mut places = Vec::new();
     for (client, request) in requests {
         match client.answer(request).await {
             FromAgent::Created { result: Ok(placed), .. } => {
@@ -146,7 +147,8 @@ async fn a_troupe_spreads_and_is_used_from_other_hosts() {
     let hosts = hosts(2).await;
     let policy = Policy { troupe: Some(Troupe { max: 4, idle: 1 }), ..Policy::default() };
     let far = Process::worker(&hosts[1].agent, &[("t.troupe", policy.clone())]).await;
-    let (one, two) = (Process::client(&hosts[0].agent).await, Process::client(&hosts[1].agent).await);
+    let one = Process::client(&hosts[0].agent).await;
+    let two = Process::client(&hosts[1].agent).await;
     hosts[0].sees_type("t.troupe").await;
     let mut wanted = spec("t.troupe", None);
     wanted.policy = Some(policy);
@@ -176,7 +178,8 @@ async fn a_named_troupe_is_used_and_stopped_from_everywhere() {
         host.sees_hosts_with_type("t.troupe", 2).await;
     }
     let mut wanted = spec("t.troupe", Some("all"));
-    (wanted.policy, wanted.near) = (Some(policy), Some(near.me()));
+    wanted.policy = Some(policy);
+    wanted.near = Some(near.me());
     let placed = create(&clients[1], wanted).await.unwrap();
     assert_eq!(placed.host, "h1");
     near.die().await;
@@ -270,7 +273,8 @@ async fn names_leave_a_host_that_forwards_nothing() {
     let types = [("t.named", Policy::default())];
     let mut workers = vec![Process::worker(&hosts[2].agent, &types).await];
     hosts[0].sees_hosts_with_type("t.named", 1).await;
-    let (client, name) = (Process::client(&hosts[0].agent).await, "n");
+    let client = Process::client(&hosts[0].agent).await;
+    let name = "n";
     let held = place_of(&create(&client, spec("t.named", Some(name))).await.unwrap());
     // These workers cannot pause. If they had names, a late renewal of their hosts' leases would end them permanently.
     for host in &hosts[..2] {

@@ -34,7 +34,8 @@ pub struct Metric {
 impl Metric {
     fn of(path: &'static str, metric: &'static str, unit: &'static str, mut values: Vec<f64>) -> Self {
         values.sort_by(f64::total_cmp);
-        let (min, max) = (values.first().copied().unwrap_or(0.0), values.last().copied().unwrap_or(0.0));
+        let min = values.first().copied().unwrap_or(0.0);
+        let max = values.last().copied().unwrap_or(0.0);
         let value = values.get(values.len() / 2).copied().unwrap_or(0.0);
         Self { path, metric, value, unit, runs: values.len() as u32, min, max }
     }

@@ -66,7 +66,8 @@ pub fn fan_in(scale: Scale) -> Vec<Metric> {
 /// Measures one actor sending tells to ten thousand others in turn.
 #[must_use]
 pub fn crowd(scale: Scale) -> Vec<Metric> {
-    let (size, rounds) = (scale.count(10_000), 100);
+    let size = scale.count(10_000);
+    let rounds = 100;
     let values = on_system(move |system| async move {
         let source = system.create::<Source>(()).await?;
         let mut crowd = Vec::new();
@@ -89,7 +90,8 @@ pub fn crowd(scale: Scale) -> Vec<Metric> {
 pub fn ask(scale: Scale) -> Vec<Metric> {
     let count = scale.count(200_000);
     let runs = on_system(move |system| async move {
-        let (source, whom) = (system.create::<Source>(()).await?, system.create::<Echo>(()).await?);
+        let source = system.create::<Source>(()).await?;
+        let whom = system.create::<Echo>(()).await?;
         let mut runs = Vec::new();
         for _ in 0..=scale.runs {
             let ask = source.ask(AskOften { count, whom: whom.clone() }).timeout(PATIENCE);

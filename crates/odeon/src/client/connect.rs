@@ -102,7 +102,8 @@ async fn reconnecting_client(agent: AgentLocation, config: SystemConfig) -> Resu
 
 async fn client(dial: AgentDial, reconnects_to: Option<AgentLocation>, config: SystemConfig) -> Result<System> {
     let greeted = greet(dial, hello(Role::Client)).await?;
-    let (link, welcome) = (&greeted.link, &greeted.admitted.welcome);
+    let link = &greeted.link;
+    let welcome = &greeted.admitted.welcome;
     let system = match reconnects_to {
         Some(agent) => {
             let rejoining = Rejoining::new(link.clone(), agent);

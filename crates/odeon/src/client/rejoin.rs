@@ -117,7 +117,8 @@ impl Rejoining {
 /// Retries the handshake until an agent responds. Returns `None` if the system stops first. A refused token stops it.
 async fn reconnect(system: &Weak<SystemInner>, agent: &AgentLocation) -> Option<Greeted> {
     let runs = || system.upgrade().is_some_and(|system| !system.is_stopping());
-    let (mut backoff, mut has_warned) = (Backoff::new(BACKOFF, BACKOFF_MAX), false);
+    let mut backoff = Backoff::new(BACKOFF, BACKOFF_MAX);
+    let mut has_warned = false;
     while runs() {
         let dialled = agent.dial().await;
         if let Err(error) = &dialled

@@ -46,7 +46,9 @@ enum FieldError {
 ///
 /// Fails if the bytes are not a saved state that this version can read.
 pub fn state_to_json(state: &[u8]) -> Result<(Value, Value)> {
-    let (mut values, mut shapes, mut exact) = (Map::new(), Map::new(), Map::new());
+    let mut values = Map::new();
+    let mut shapes = Map::new();
+    let mut exact = Map::new();
     let fields = read_fields(state)?;
     if !fields.is_sorted() || fields.iter().any(|field| !field.aliases.is_empty()) {
         let names = |field: &SavedField| Value::from([std::slice::from_ref(&field.name), &field.aliases].concat());

@@ -84,11 +84,12 @@ impl Deadlines {
     /// Removes all obsolete entries.
     #[cold]
     pub(super) fn sweep(&mut self) -> Vec<Arc<dyn Expire>> {
-        let (mut in_order, mut others) =
-            (Vec::from(mem::take(&mut self.in_order)), mem::take(&mut self.others).into_vec());
+        let mut in_order = Vec::from(mem::take(&mut self.in_order));
+        let mut others = mem::take(&mut self.others).into_vec();
         let is_over = |due: &mut Due| due.what.is_over();
         let over = in_order.extract_if(.., is_over).chain(others.extract_if(.., is_over)).map(|due| due.what).collect();
-        (self.in_order, self.others) = (in_order.into(), others.into());
+        self.in_order = in_order.into();
+        self.others = others.into();
         self.swept_to = self.len();
         over
     }
@@ -145,7 +146,9 @@ mod tests {
             armed in prop::collection::vec((0..100_u64, any::<bool>(), any::<bool>()), 0..60),
             now in 0..100_u64,
         ) {
-            let (mut deadlines, expired, mut live) = (Deadlines::default(), Arc::default(), Vec::new());
+            let mut deadlines = Deadlines::default();
+            let expired = Arc::default();
+            let mut live = Vec::new();
             for (at, ends, sweeps) in armed {
                 let entry = noted(at, &expired);
                 prop_assert!(deadlines.add(at, entry.clone()).is_none_or(|taken| taken.is_over()));
@@ -164,7 +167,8 @@ mod tests {
 
     #[test]
     fn deadlines_of_answered_asks_do_not_accumulate_behind_a_distant_one() {
-        let (mut deadlines, expired) = (Deadlines::default(), Arc::default());
+        let mut deadlines = Deadlines::default();
+        let expired = Arc::default();
         deadlines.add(1_000_000, noted(1_000_000, &expired));
         for at in 0..100 {
             let ask = noted(at, &expired);

@@ -61,7 +61,8 @@ struct SlowAsk {
 impl SlowAsks {
     /// Returns an actor's open asks that `filter` accepts, in the form of [`Blocked::asks`].
     fn of(&self, actor: &Head, filter: impl Fn(&dyn AnySlot) -> bool) -> Vec<(Address, u32)> {
-        let (all, handled) = (self.0.lock(), actor.handled.load(Ordering::Relaxed));
+        let all = self.0.lock();
+        let handled = actor.handled.load(Ordering::Relaxed);
         let open = all
             .get(&actor.serial)
             .into_iter()
@@ -159,8 +160,8 @@ impl Search {
         if self.silent.contains(&to) || self.silent.len() >= ASKS_MAX {
             return None;
         }
-        let (target, query) =
-            (RawRef::bound(&head.system, to.clone()), DeadlockQuery { asker: Address::Direct(asker) });
+        let target = RawRef::bound(&head.system, to.clone());
+        let query = DeadlockQuery { asker: Address::Direct(asker) };
         let blocked: Result<Blocked> = Ask::<(), _>::new(target, query, AskPath::to_any()).await;
         let blocked = blocked.inspect_err(|_| self.silent.push(to)).ok()?;
         if let Address::Direct(place) = blocked.place { Some((place, blocked)) } else { None }

@@ -187,7 +187,8 @@ mod tests {
     #[tokio::test]
     async fn sends_of_a_named_actor_wait_or_fail_after_the_deadline() {
         let system = System::local();
-        let (late, nameless) = (system.named::<Late>("a"), system.create::<Late>(()).await.unwrap());
+        let late = system.named::<Late>("a");
+        let nameless = system.create::<Late>(()).await.unwrap();
         let counter = system.create::<Counter>(()).await.unwrap();
         let replied = late.ask(Now(counter.clone())).await;
         assert!(matches!(replied, Err(Error::Fenced { may_have_run: true, .. })), "{replied:?}");

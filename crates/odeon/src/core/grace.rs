@@ -55,7 +55,8 @@ pub(crate) fn has_open_requests(system: &SystemInner) -> bool {
 /// Lets a troupe member that was replaced finish its open requests. If it returns `true`, the member is told to stop again later.
 #[cold]
 pub(crate) fn postpones_stop(cell: &Arc<dyn AnyCell>) -> bool {
-    let (head, system) = (cell.head(), &cell.head().system);
+    let head = cell.head();
+    let system = &cell.head().system;
     let is_piped = |entry: &MailboxEntry| matches!(entry, MailboxEntry::Piped(_));
     let postpones = !system.grace.left().is_zero()
         && !system.is_stopping()

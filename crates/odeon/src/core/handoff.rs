@@ -45,7 +45,8 @@ pub(crate) struct Handoff {
 /// Orders the actor to hand over.
 pub(crate) fn order(cell: &Arc<dyn AnyCell>) {
     cell.head().with_extra(|extra| {
-        let (until, tasks) = (clock::fine() + clock::nanos(MOVE_OWED_WAIT), extra.tasks.iter().map(|task| task.id()));
+        let until = clock::fine() + clock::nanos(MOVE_OWED_WAIT);
+        let tasks = extra.tasks.iter().map(|task| task.id());
         extra.handoff.get_or_insert_with(|| {
             Box::new(Handoff { until, looks_at: 0, outputs_until: None, tasks: tasks.collect() })
         });
@@ -55,7 +56,8 @@ pub(crate) fn order(cell: &Arc<dyn AnyCell>) {
 
 /// Returns whether the actor keeps running for now. If so, it is woken later to check again.
 pub(crate) fn waits(cell: &Arc<dyn AnyCell>) -> bool {
-    let (head, now) = (cell.head(), clock::fine());
+    let head = cell.head();
+    let now = clock::fine();
     let is_unsaved = head.saves.as_ref().is_some_and(|saves| saves.is_failing())
         && !head.system.unsaved.discard.lock().covers(head.serial);
     let has_running_task = head.saves.as_ref().is_some_and(|saves| saves.workflow.has_running_task());

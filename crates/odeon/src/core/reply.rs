@@ -393,7 +393,9 @@ where
             // JSON has no schema, but its readers recognize a stream by the fingerprint.
             let has_fingerprint = self.codec != Codec::Json || fingerprint == STREAM_FINGERPRINT;
             let fingerprint = if has_fingerprint { fingerprint } else { 0 };
-            let (to, correlation, codec) = (self.to, self.correlation, self.codec);
+            let to = self.to;
+            let correlation = self.correlation;
+            let codec = self.codec;
             self.system.answer(OutgoingAnswer { to, correlation, codec, fingerprint, result });
         }
     }

@@ -54,7 +54,8 @@ impl<R: 'static> ReplyTo<R> {
     }
 
     pub(crate) fn owed(mut self, owed: Arc<()>, lazy: Option<LazyDeferral>) -> Self {
-        (self.owed, self.lazy) = (Some(owed), lazy);
+        self.owed = Some(owed);
+        self.lazy = lazy;
         self
     }
 

@@ -100,7 +100,8 @@ mod tests {
 
     #[test]
     fn spin_lock_is_exclusive_even_if_its_holder_sleeps() {
-        let (count, rounds) = (SpinLock::new(0), if cfg!(miri) { 20 } else { 20_000 });
+        let count = SpinLock::new(0);
+        let rounds = if cfg!(miri) { 20 } else { 20_000 };
         thread::scope(|scope| {
             for _ in 0..4 {
                 scope.spawn(|| {

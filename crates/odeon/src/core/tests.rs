@@ -67,9 +67,11 @@ async fn speaker(system: &System) -> ActorRef<Speaker> {
 #[tokio::test]
 async fn mailbox_messages_of_several_threads_are_handled_and_dropped_once() {
     let system = System::local().restless(false);
-    let (one, other) = (speaker(&system).await, speaker(&system).await);
+    let one = speaker(&system).await;
+    let other = speaker(&system).await;
     let senders = (0..3).map(|sender| {
-        let (one, other) = (one.clone(), other.clone());
+        let one = one.clone();
+        let other = other.clone();
         system.spawn(async move {
             for number in 0..4 {
                 let text = format!("{sender}.{number}");

@@ -146,7 +146,8 @@ impl Timers {
         }
         // Published before the shards are read, so a thread that arms an earlier timer from here on lowers it again.
         self.next.store(clock::NEVER, Ordering::SeqCst);
-        let (mut next, mut due) = (clock::NEVER, Vec::new());
+        let mut next = clock::NEVER;
+        let mut due = Vec::new();
         for shard in &self.shards {
             next = next.min(shard.0.lock().take_due(now, &mut due).unwrap_or(clock::NEVER));
         }

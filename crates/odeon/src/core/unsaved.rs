@@ -61,7 +61,9 @@ impl UnsavedActors {
                 "failed to save an actor's state; run `odeon doctor` to see how many actors are affected"
             );
         }
-        let (type_name, actor, cause) = (head.kind.name.to_owned(), head.label(), error.text());
+        let type_name = head.kind.name.to_owned();
+        let actor = head.label();
+        let cause = error.text();
         let why = if cause.contains(&actor) { cause } else { format!("{actor}: {cause}") };
         let unsaved = UnsavedStates { type_name, count: 1, bytes: bytes as u64, seconds: 0, why };
         all.insert(head.serial, (since.unwrap_or_else(clock::coarse), unsaved));

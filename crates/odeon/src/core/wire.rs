@@ -98,7 +98,8 @@ thread_local! {
 #[inline(always)]
 pub(crate) fn with_memory<T>(call: impl FnOnce(&mut Vec<u8>) -> T) -> T {
     KEPT.with(|kept| {
-        let (mut kept, mut other) = (kept.try_borrow_mut().ok(), Vec::new());
+        let mut kept = kept.try_borrow_mut().ok();
+        let mut other = Vec::new();
         let memory = kept.as_deref_mut().unwrap_or(&mut other);
         memory.clear();
         let answer = call(memory);

@@ -224,7 +224,8 @@ impl Actor for DynamicActor {
     }
 
     async fn stopping(&mut self, ctx: &mut Context<Self>) -> Result {
-        let (stopped, head) = (self.hook(Event::Stopping).await, ctx.cell().head());
+        let stopped = self.hook(Event::Stopping).await;
+        let head = ctx.cell().head();
         if head.departs() {
             head.await_new_tasks().await;
         }

@@ -114,7 +114,8 @@ async fn run(function: usize, input: Vec<u8>, task: Task) -> AttemptResult {
     let abandoned = || AttemptError::new(ErrorKind::Temporary, "the attempt has ended without a result");
     let (result, mut finished) = mpsc::channel(1);
     let context = ScopeEnd(ActorContext::for_attempt(task.0.cell.upgrade().ok_or_else(abandoned)?));
-    let (scope, system) = (Scope::new(context.0.clone(), None), task.0.system.clone());
+    let scope = Scope::new(context.0.clone(), None);
+    let system = task.0.system.clone();
     let attempt = DynamicAttempt { function, input, task, scope, result, running: Mutex::default() };
     drop(system.tasks.for_interpreter.sender.send(attempt).await);
     finished.recv().await.ok_or_else(abandoned)?

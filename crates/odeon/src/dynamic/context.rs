@@ -197,7 +197,8 @@ impl ActorContext {
     }
 
     pub fn set_timer(&self, delay: Duration, repeats: bool, message: DynamicMessage) -> Result<u64> {
-        let (DynamicMessage { kind, bytes, .. }, delay) = (self.own(message)?, clock::nanos(delay));
+        let DynamicMessage { kind, bytes, .. } = self.own(message)?;
+        let delay = clock::nanos(delay);
         Ok(timers::set(self.cell()?, kind.type_id, bytes, delay, if repeats { delay.max(1) } else { 0 }))
     }
 
@@ -325,7 +326,8 @@ pub struct DynamicPipe(ActorContext, Pipe);
 
 impl DynamicPipe {
     pub fn send(&self, output: DynamicMessage) -> Result {
-        let (head, DynamicMessage { kind, bytes, .. }) = (self.0.cell()?.head(), self.0.own(output)?);
+        let head = self.0.cell()?.head();
+        let DynamicMessage { kind, bytes, .. } = self.0.own(output)?;
         let entry = head.kind.find(kind.type_id).ok_or_else(|| unsupported(head, kind.name))?;
         let envelope = entry.read(&WrittenAs::own(Codec::Postcard), &bytes, MessageOrigin::NOBODY, None);
         envelope.map(|envelope| self.1.send(envelope)).map_err(|unread| unread.error)

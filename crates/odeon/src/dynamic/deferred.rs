@@ -52,7 +52,8 @@ impl DeferredReply {
     }
 
     pub(super) fn bind(&self, reply_to: ReplyTo<Value>, open: &mut OpenReplies) {
-        let (mut stage, saves) = (self.stage.lock(), self.actor.head().always_saves());
+        let mut stage = self.stage.lock();
+        let saves = self.actor.head().always_saves();
         if let DeferredStage::Early(outcome) = mem::replace(&mut *stage, DeferredStage::Done) {
             return self.send(reply_to, outcome);
         }

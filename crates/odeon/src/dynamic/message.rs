@@ -182,10 +182,12 @@ impl ReturnedMessage {
 
 impl From<Returned> for ReturnedMessage {
     fn from(returned: Returned) -> Self {
-        let (error, count) = (returned.error(), returned.count());
+        let error = returned.error();
+        let count = returned.count();
         let (type_id, body) = match returned.body {
             ReturnedBody::Value(envelope) => {
-                let (type_id, message) = (envelope.table().type_id, envelope.into_message::<DynamicMessage>().ok());
+                let type_id = envelope.table().type_id;
+                let message = envelope.into_message::<DynamicMessage>().ok();
                 (Some(type_id), message.map(|message| Value::Typed(message.kind.body, message.bytes)))
             }
             ReturnedBody::Wire { type_id, written, bytes } => (Some(type_id), Some(Value::Unread(written, bytes))),

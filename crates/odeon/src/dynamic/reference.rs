@@ -51,7 +51,8 @@ impl Reference {
     /// Sends a message, and returns its reply as postcard of the message's reply type.
     pub async fn ask(self, message: DynamicMessage, options: AskOptions) -> Result<Vec<u8>> {
         Scope::check_sender()?;
-        let (kind, (_, path)) = (message.kind, message.kind.paths());
+        let kind = message.kind;
+        let (_, path) = message.kind.paths();
         let reply = match options {
             AskOptions { timeout, retry: false, idempotency_key: None } => {
                 timeout.into_iter().fold(Ask::<(), _>::new(self.0, message, path), Ask::timeout).await

@@ -52,7 +52,9 @@ impl StateDefinition {
         let mut durable = ErasedDurable::new(Box::new(access), fields(self.state), self.has_unsaved_fields);
         durable.try_load = Some(try_load(self.blank));
         let policy = &mut durable.policy;
-        (policy.always, policy.idle, policy.expire) = (self.always, self.idle, self.expire);
+        policy.always = self.always;
+        policy.idle = self.idle;
+        policy.expire = self.expire;
         policy.transactional = self.transactional;
         policy.within = self.within.unwrap_or(policy.within);
         for (index, old) in self.upgrade_from.into_iter().enumerate() {

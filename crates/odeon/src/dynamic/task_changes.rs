@@ -44,7 +44,8 @@ impl TaskChanges {
         let Some(saves) = &head.saves else { return };
         saves.may_change();
         if !self.is_alarm_set.swap(true, Ordering::SeqCst) {
-            let (changes, delay) = (self.clone(), CHECK_DELAY.min(saves.policy.within / WITHIN_SHARE));
+            let changes = self.clone();
+            let delay = CHECK_DELAY.min(saves.policy.within / WITHIN_SHARE);
             let check = alarm(cell, move |cell| {
                 changes.is_alarm_set.store(false, Ordering::SeqCst);
                 cell::signal(cell, SAVE_DUE);

@@ -32,7 +32,9 @@ impl Instance for Echo {
 
 fn number(plain: Plain) -> &'static MessageType {
     let ty = ValueType::new("number", Type::Plain(plain));
-    let (name, former_names, doc) = ("test.Number", &[], "");
+    let name = "test.Number";
+    let former_names = &[];
+    let doc = "";
     MessageType::new(MessageDefinition {
         name,
         former_names,
@@ -51,8 +53,10 @@ async fn ask(echo: &Reference, value: u64) -> Result<Vec<u8>, Error> {
 }
 
 async fn with_echo(test: impl AsyncFnOnce(&DynamicSystem, Reference, &Echo)) {
-    let (bell, echo) = (Arc::<Bell>::default(), Arc::<Echo>::default());
-    let (system, instance) = (DynamicSystem::local(Waker::from(bell.clone())), echo.clone());
+    let bell = Arc::<Bell>::default();
+    let echo = Arc::<Echo>::default();
+    let system = DynamicSystem::local(Waker::from(bell.clone()));
+    let instance = echo.clone();
     let definition = ActorDefinition {
         parameters: Vec::new(),
         finish_args: Box::new(|args, _| Ok(args)),
@@ -103,7 +107,8 @@ async fn a_message_and_its_reply_are_converted_to_the_type_of_their_reader() {
 async fn a_step_runs_only_while_its_instance_holds_the_name() {
     with_echo(async |system, echo, calls| {
         ask(&echo, 1).await.unwrap();
-        let (scope, gate) = (calls.0.lock()[0].1.clone(), &system.0.inner.gate);
+        let scope = calls.0.lock()[0].1.clone();
+        let gate = &system.0.inner.gate;
         assert_eq!(scope.step(|| gate.is_acting()), Ok(true));
         gate.open_until(clock::boot());
         assert_eq!((scope.step(|| ()), gate.is_acting()), (Err(Blocked::Paused), false));
@@ -124,7 +129,8 @@ async fn a_step_runs_only_while_its_instance_holds_the_name() {
 async fn a_killed_instance_cleans_up_unless_its_lease_has_lapsed() {
     with_echo(async |system, echo, calls| {
         ask(&echo, 1).await.unwrap();
-        let (scope, gate) = (calls.0.lock()[0].1.clone(), &system.0.inner.gate);
+        let scope = calls.0.lock()[0].1.clone();
+        let gate = &system.0.inner.gate;
         echo.end(true);
         assert_eq!((scope.step(|| ()), scope.clean_up(|| gate.is_acting())), (Err(Blocked::Ended), Some(true)));
         for deadline in [clock::boot(), clock::NEVER] {

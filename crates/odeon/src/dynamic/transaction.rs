@@ -55,7 +55,9 @@ impl Checkpoint {
         ran_alone: impl FnOnce() -> bool,
     ) -> T {
         let Ok(values) = &mut self.values else { return step() };
-        let (before, output, after) = (values_of(instance), step(), values_of(instance));
+        let before = values_of(instance);
+        let output = step();
+        let after = values_of(instance);
         let changed = before.and_then(|before| {
             merge(values, &before, after?, ran_alone()).map_err(|field| {
                 Error::other(format!(

@@ -159,7 +159,8 @@ fn decode_with<'de>(body: &'de [u8], read: &mut ReadValue<'_, 'de>) -> serde_jso
 }
 
 fn parse<'de>(body: &'de [u8], read: &mut ReadValue<'_, 'de>) -> serde_json::Result<Option<String>> {
-    let (mut json, mut unknown) = (serde_json::Deserializer::from_slice(body), None);
+    let mut json = serde_json::Deserializer::from_slice(body);
+    let mut unknown = None;
     let mut note = |path: serde_ignored::Path<'_>| _ = unknown.get_or_insert_with(|| path.to_string());
     newest_names::take_unknown();
     read(&mut json, &mut note)?;

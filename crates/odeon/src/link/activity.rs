@@ -52,7 +52,9 @@ impl Link {
     }
 
     async fn report_stuck(self: &Arc<Self>) {
-        let (mut pause, mut actors, mut had_stuck) = (REPORT_INTERVAL, 0, false);
+        let mut pause = REPORT_INTERVAL;
+        let mut actors = 0;
+        let mut had_stuck = false;
         loop {
             sleep(pause).await;
             let Some(system) = self.system().filter(|_| self.external.get().is_none()) else { continue };
@@ -61,7 +63,8 @@ impl Link {
             if !self.observed.lock().take_is_due() && !has_new_actors {
                 continue;
             }
-            let (link, began) = (self.clone(), Instant::now());
+            let link = self.clone();
+            let began = Instant::now();
             let scan = system.tokio.clone().spawn_blocking(move || {
                 let mut busy = link.observed.lock().busy.clone();
                 let stuck = busy.scan(&system, began);

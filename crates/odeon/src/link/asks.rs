@@ -81,7 +81,8 @@ impl PendingAsks {
     ///
     /// A deferred ask gets no reply at all if its process is lost after the timeout, because the agent has forgotten the ask by then.
     pub(crate) fn take_abandoned(&self, now: u64) -> Vec<PendingAsk> {
-        let (mut taken, cutoff) = (Vec::new(), now.saturating_sub(clock::nanos(COMES_BACK_FOR)));
+        let mut taken = Vec::new();
+        let cutoff = now.saturating_sub(clock::nanos(COMES_BACK_FOR));
         for mut asks in self.shards.iter().map(|shard| shard.0.lock()).filter(|asks| asks.len() >= SHARD_ASKS_MAX) {
             taken.extend(asks.extract_if(|_, ask| ask.slot.facts().deadline < cutoff).map(|(_, ask)| ask));
         }
@@ -112,7 +113,8 @@ mod tests {
     fn a_full_shard_accepts_asks_again_after_a_reply_or_long_after_their_timeouts() {
         let facts = AskFacts { asker: Direct::NONE, deadline: 1, chain: None, message: "test.Count" };
         let slot: Arc<dyn AnySlot> = LocalSlot::<u32>::new(facts, false, Waker::noop().clone());
-        let (asks, limit) = (PendingAsks::default(), ASKS_MAX as u64 / SHARDS);
+        let asks = PendingAsks::default();
+        let limit = ASKS_MAX as u64 / SHARDS;
         // All these ids belong to the first shard.
         let id = |index: u64| FIRST + index / 64 * 64 * SHARDS + index % 64;
         let insert = |index: u64| asks.insert(id(index), PendingAsk { slot: slot.clone(), flow: 1, sequence: 0 });

@@ -231,7 +231,9 @@ impl Names for LinkBackend {
     }
 
     fn ended(&self, cell: &Arc<dyn AnyCell>, cause: &ExitCause, failure: Option<&Error>, told_to_stop: bool) -> bool {
-        let (serial, cause, not_found) = (cell.head().serial, cause.clone(), matches!(failure, Some(Error::NotFound)));
+        let serial = cell.head().serial;
+        let cause = cause.clone();
+        let not_found = matches!(failure, Some(Error::NotFound));
         self.0.say_in_order(&ToAgent::Ended { serial, cause, not_found, told_to_stop });
         // The agent has the actor's record, so it is the agent that starts a successor or notifies the parent.
         false
@@ -267,7 +269,8 @@ impl States for LinkBackend {
         after: Option<String>,
     ) -> BoxFuture<'static, Result<Page<ListedState>, Refusal>> {
         // The first page starts just before the prefix, which is itself the name of the empty key.
-        let (prefix, after) = (format!("{type_name}/"), after.or_else(|| Some(format!("{type_name}.~"))));
+        let prefix = format!("{type_name}/");
+        let after = after.or_else(|| Some(format!("{type_name}.~")));
         let answer = self.operate(&OperatorCommand::States { after, whole: true });
         Box::pin(async move {
             let StoredStates { states, next } = parse(answer.await)?;

@@ -274,7 +274,9 @@ impl Link {
             let woken = self.names.write().begin(name, start.serial, start.epoch);
             woken.into_iter().for_each(Waker::wake);
         }
-        let (serial, name, epoch) = (start.serial, start.global_name.clone(), start.epoch);
+        let serial = start.serial;
+        let name = start.global_name.clone();
+        let epoch = start.epoch;
         let is_unobserved = name.is_none() && start.parent == Direct::NONE;
         let Err(error) = start_placed(&system, start, spare_epochs) else { return };
         if is_unobserved {
@@ -469,7 +471,8 @@ mod tests {
     #[test]
     fn fences_cover_every_route_of_messages_returned_from_a_lost_location() {
         let at = |serial| Direct { node: NodeId(serial), boot: Boot(1), serial: Serial(serial) };
-        let (mut names, name) = (NameCache::default(), Arc::<str>::from("n"));
+        let mut names = NameCache::default();
+        let name = Arc::<str>::from("n");
         let key = FlowKey { from: Serial(9), to: FlowTarget::Name(name.clone()), lane: 0 };
         let ways = |names: &NameCache, lost, taken_back| {
             let mut ways =

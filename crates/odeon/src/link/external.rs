@@ -64,7 +64,8 @@ impl ExternalActors {
     pub(super) fn rows(&self) -> impl Iterator<Item = ActorRow> {
         self.0.iter().map(|(place, ExternalActor { parent, detail })| {
             let ActorDetail { address, type_name, name, local_name, pid, mailbox, handled, epoch, .. } = detail.clone();
-            let (place, parent) = (Address::Direct(*place).to_string(), parent.clone());
+            let place = Address::Direct(*place).to_string();
+            let parent = parent.clone();
             ActorRow {
                 address,
                 place,

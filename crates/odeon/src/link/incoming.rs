@@ -50,7 +50,8 @@ impl Link {
     pub(crate) fn take_batch(self: &Arc<Self>, batch: Vec<BytesMut>) {
         let Some(system) = self.system() else { return };
         let _here = current::enter_system(&system);
-        let (mut gathering, mut last) = (None, LastReceiver::default());
+        let mut gathering = None;
+        let mut last = LastReceiver::default();
         for (number, bytes) in batch.into_iter().enumerate() {
             if number % GATHERED == 0 {
                 // Drop the previous guard first, which wakes runners for the work that has accumulated.
@@ -248,7 +249,8 @@ struct Arrival<'a> {
 
 impl Arrival<'_> {
     fn deliver(&self, entry: &HandlerEntry) {
-        let (frame, header) = (self.frame, &self.frame.header);
+        let frame = self.frame;
+        let header = &self.frame.header;
         let handle = match header.kind {
             Kind::Ask => match self.reply_handle(entry) {
                 Ok(handle) => Some(handle),
@@ -315,7 +317,8 @@ impl Arrival<'_> {
     }
 
     fn reply_handle(&self, entry: &HandlerEntry) -> Result<ReplyHandle, Error> {
-        let (frame, header) = (self.frame, &self.frame.header);
+        let frame = self.frame;
+        let header = &self.frame.header;
         let facts = ask_facts(self.cell.head(), entry, frame);
         if facts.is_waiting(header.to) {
             return Err(Error::Cycle(self.system.cycle(&facts, header.to)));
@@ -370,7 +373,8 @@ pub(super) fn sender(frame: &Frame) -> Address {
 }
 
 fn find_handler<'a>(cell: &'a Arc<dyn AnyCell>, frame: &Frame) -> Result<&'a HandlerEntry, Error> {
-    let (head, header) = (cell.head(), &frame.header);
+    let head = cell.head();
+    let header = &frame.header;
     if header.type_id == 0 {
         let name = frame
             .message_name()
@@ -393,7 +397,8 @@ fn ask_facts(receiver: &cell::Head, entry: &HandlerEntry, frame: &Frame) -> AskF
         0 => clock::NEVER,
         left => clock::coarse().saturating_add(u64::from(left) * 1_000_000),
     };
-    let (mut chain, mut trace) = (&[][..], None);
+    let mut chain = &[][..];
+    let mut trace = None;
     for extension in frame.extensions().flatten() {
         match extension {
             Extension::Chain(bytes) => chain = bytes,

@@ -120,7 +120,8 @@ impl NameCache {
     /// Drops the names that have had no location since the previous sweep, and were never elsewhere. Otherwise a process whose actors
     /// come and go would grow until the eviction.
     fn drop_ended(&mut self) {
-        let (before, mut unlocated) = (self.names.len(), 0);
+        let before = self.names.len();
+        let mut unlocated = 0;
         self.names.retain(|_, entry| {
             let has_ended = entry.place == CachedPlace::Unknown && entry.recent[0].is_none();
             unlocated += usize::from(has_ended);
@@ -131,7 +132,8 @@ impl NameCache {
             self.forgotten = self.forgotten.max(self.swept);
         }
         self.sweeps_at = self.names.len() + ENDED_KEPT.max(before - unlocated);
-        (self.sweeps_after, self.swept) = (clock::coarse() + clock::nanos(ENDED_KEPT_FOR), self.version);
+        self.sweeps_after = clock::coarse() + clock::nanos(ENDED_KEPT_FOR);
+        self.swept = self.version;
     }
 
     fn set(&mut self, name: &Arc<str>, place: CachedPlace, epoch: u64) -> Vec<Waker> {
@@ -143,7 +145,8 @@ impl NameCache {
             self.names.retain(|_, entry| {
                 matches!(entry.place, CachedPlace::Here(_) | CachedPlace::Ending) || !entry.waiting.is_empty()
             });
-            (self.forgets_at, self.sweeps_at) = (self.names.len() + REMEMBERED, self.names.len() + ENDED_KEPT);
+            self.forgets_at = self.names.len() + REMEMBERED;
+            self.sweeps_at = self.names.len() + ENDED_KEPT;
             self.version += 1;
             self.forgotten = self.version;
         }
@@ -166,8 +169,10 @@ impl NameCache {
             entry.recent.rotate_right(1);
             entry.recent[0] = there;
         }
-        (entry.place, entry.epoch) = (place, epoch);
-        (entry.before, entry.since) = (entry.since, self.version);
+        entry.place = place;
+        entry.epoch = epoch;
+        entry.before = entry.since;
+        entry.since = self.version;
         std::mem::take(&mut entry.waiting)
     }
 
@@ -214,7 +219,9 @@ impl NameCache {
         {
             // There are no wakers to return, because senders do not wait for a name that is held locally.
             self.version += 1;
-            (entry.place, entry.before, entry.since) = (CachedPlace::Ending, entry.since, self.version);
+            entry.place = CachedPlace::Ending;
+            entry.before = entry.since;
+            entry.since = self.version;
         }
     }
 
@@ -287,7 +294,8 @@ mod tests {
 
     #[test]
     fn the_higher_epoch_wins() {
-        let (mut names, name) = (NameCache::default(), Arc::<str>::from("n"));
+        let mut names = NameCache::default();
+        let name = Arc::<str>::from("n");
         assert_eq!(route(&names, "n"), FlowRoute::Agent);
         drop(names.resolved(&name, place(1), 5));
         assert_eq!(route(&names, "n"), FlowRoute::Place(place(1), 5));
@@ -302,7 +310,8 @@ mod tests {
 
     #[test]
     fn a_local_holder_is_found_until_it_has_exited() {
-        let (mut names, name) = (NameCache::default(), Arc::<str>::from("n"));
+        let mut names = NameCache::default();
+        let name = Arc::<str>::from("n");
         drop(names.begin(&name, Serial(3), 2));
         assert!(matches!(names.look_up("n"), Lookup::Here(Serial(3))));
         drop(names.resolved(&name, place(3), 2));
@@ -318,7 +327,8 @@ mod tests {
 
     #[test]
     fn versions_identify_the_first_location_after_a_lookup() {
-        let (mut names, name) = (NameCache::default(), Arc::<str>::from("n"));
+        let mut names = NameCache::default();
+        let name = Arc::<str>::from("n");
         let Lookup::Out(opened) = names.look_up("n") else { panic!() };
         drop(names.resolved(&name, place(1), 1));
         let Lookup::Out(first) = names.look_up("n") else { panic!() };
@@ -369,7 +379,8 @@ mod tests {
 
     #[test]
     fn only_a_running_holder_is_found_in_the_cache() {
-        let (mut names, name) = (NameCache::default(), Arc::<str>::from("n"));
+        let mut names = NameCache::default();
+        let name = Arc::<str>::from("n");
         let found =
             |serial, epoch| Some(Address::Named { name: name.clone(), starts: false, hint: place(serial), epoch });
         let holder = |names: &NameCache| format!("{:?}", names.holder("n", place(0)));
@@ -385,7 +396,8 @@ mod tests {
 
     #[test]
     fn lost_places_are_forgotten() {
-        let (mut names, name) = (NameCache::default(), Arc::<str>::from("n"));
+        let mut names = NameCache::default();
+        let name = Arc::<str>::from("n");
         drop(names.resolved(&name, place(1), 1));
         drop(names.resolved(&name, place(2), 2));
         assert_eq!(names.recent("n"), [place(2), place(1)], "messages may have gone to either");

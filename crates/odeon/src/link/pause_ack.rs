@@ -49,8 +49,10 @@ impl Link {
         if at >= state.next && clock::boot() < state.next {
             return;
         }
-        (state.next, state.look) = (at, state.look + 1);
-        let (link, number) = (Arc::downgrade(self), state.look);
+        state.next = at;
+        state.look += 1;
+        let link = Arc::downgrade(self);
+        let number = state.look;
         let look = Later::new(move || {
             if let Some(link) = link.upgrade() {
                 link.look(number);
@@ -68,7 +70,8 @@ impl Link {
             }
             state.next = clock::NEVER;
         }
-        let (until, now) = (system.gate.until(), clock::boot());
+        let until = system.gate.until();
+        let now = clock::boot();
         if now < until {
             return self.look_at(&system, until);
         }

@@ -112,7 +112,8 @@ const BORROWS_AGAIN: Duration = Duration::from_secs(1);
 
 impl BorrowedReader {
     pub(super) fn new(system: &SystemInner, lender: LendingRuntime) -> Self {
-        let (scheduler, replaced) = (system.scheduler.clone(), lender.clone());
+        let scheduler = system.scheduler.clone();
+        let replaced = lender.clone();
         scheduler.set_replace_guest(move || {
             let replaced = replaced.replace_thread();
             replaced
@@ -120,7 +121,8 @@ impl BorrowedReader {
                 .is_ok()
         });
         let seat = Arc::new(Mutex::new(BorrowedSeat { guest: scheduler.seat_guest(false), empty_since: None }));
-        let (seated, tokio) = (seat.clone(), system.tokio.clone());
+        let seated = seat.clone();
+        let tokio = system.tokio.clone();
         let run_actors = Arc::new(move || {
             let Some(guest) = seated.lock().guest.take() else { return };
             let _tokio = tokio.enter();

@@ -484,7 +484,8 @@ mod tests {
     /// Otherwise the sender would get an error that the name has no holder.
     #[tokio::test]
     async fn a_message_after_a_fence_still_starts_its_actor() {
-        let (sending, receiving) = (process(1), process(3));
+        let sending = process(1);
+        let receiving = process(3);
         let name = sending.system().named::<Taker>("key");
         name.try_tell(Note).unwrap();
         let system = receiving.system().clone();

@@ -284,7 +284,8 @@ impl Link {
     /// Sends a barrier along the route that the messages of its flow took.
     pub(super) fn send_fence(&self, fence: &FlowFence<FlowKey>) {
         let Some(system) = self.system() else { return };
-        let (key, numbers) = (&fence.key, fence.numbers);
+        let key = &fence.key;
+        let numbers = fence.numbers;
         let sender = self.sender_of(&system, key.from);
         let way = Numbered { sender: &sender, target: &key.to, starts: false, numbers };
         let mut header = numbered_header(&way, Kind::Tell);
@@ -339,7 +340,8 @@ impl Link {
         if codec == Codec::Json {
             header.fingerprint = 0;
         }
-        let (mut extensions, chain) = (way.extensions(), slot.as_ref().map(|slot| WrittenChain::of(slot.facts())));
+        let mut extensions = way.extensions();
+        let chain = slot.as_ref().map(|slot| WrittenChain::of(slot.facts()));
         if let Some(slot) = slot {
             header.correlation = self.asks.number();
             header.remaining_ms = slot.facts().remaining_ms();
@@ -352,7 +354,8 @@ impl Link {
             if let Some((to, correlation)) = forwarded {
                 extensions.push(Extension::ReplyTo { to, correlation });
             } else {
-                let (flow, sequence) = (way.numbers.flow, way.numbers.sequence);
+                let flow = way.numbers.flow;
+                let sequence = way.numbers.sequence;
                 let pending = PendingAsk { slot, flow, sequence };
                 if !self.asks.insert(header.correlation, pending) {
                     // The task that reports the counts also removes abandoned asks.
@@ -413,7 +416,8 @@ impl Link {
         let before = HEADER_BYTES + frame::begin(&mut bytes, header, extensions, body_bytes);
         envelope.value().append(codec, &mut bytes)?;
         if bytes.len() != before + body_bytes {
-            let (name, now) = (envelope.table().name, bytes.len() - before);
+            let name = envelope.table().name;
+            let now = bytes.len() - before;
             let text = format!(
                 "{name} was serialized to {body_bytes} bytes and then to {now}. A message must serialize to \
                  the same bytes every time"
@@ -469,7 +473,8 @@ fn message_header(way: &Numbered<'_>, envelope: &Envelope) -> Header {
     if table.idempotent {
         header.flags |= flags::IDEMPOTENT;
     }
-    (header.type_id, header.fingerprint) = (table.type_id, table.fingerprint);
+    header.type_id = table.type_id;
+    header.fingerprint = table.fingerprint;
     header
 }
 

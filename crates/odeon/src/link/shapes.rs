@@ -109,7 +109,9 @@ impl LinkShapes {
 impl Link {
     /// Sends the agent the schemas of all messages and replies of a worker's actor types, and the list of types that can be moved.
     pub(crate) fn declare_types(&self, types: impl Iterator<Item = &'static ActorType>) {
-        let (mut durable, mut stateless, mut idle) = (Vec::new(), Vec::new(), Vec::new());
+        let mut durable = Vec::new();
+        let mut stateless = Vec::new();
+        let mut idle = Vec::new();
         for kind in types {
             kind.handlers().for_each(|entry| self.declare(entry.tell));
             durable.extend(kind.durable().map(|_| kind.name.to_owned()));

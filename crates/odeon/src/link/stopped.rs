@@ -78,7 +78,8 @@ mod tests {
 
     /// Starts an instance and sends it two messages that were rerouted five times. Returns the count with which the second one comes back.
     fn count_of_a_late_message(key: &str) -> u16 {
-        let (sender, receiver) = (process(1), process(3));
+        let sender = process(1);
+        let receiver = process(3);
         let receive = |frame: Frame| {
             receiver.take(vec![BytesMut::from(&frame.bytes()[..])]);
             receiver.run();

@@ -207,7 +207,8 @@ fn begin_reading(link: &Arc<Link>, socket: Socket) -> io::Result<(ReadingFuture,
     let borrowed =
         link.system().zip(socket.lender().cloned()).map(|(system, lender)| BorrowedReader::new(&system, lender));
     let (reader, writer) = socket.split()?;
-    let (taking, inlet) = (link.clone(), link.inlet());
+    let taking = link.clone();
+    let inlet = link.inlet();
     let reading = read_frames(reader, inlet, move |batch| {
         match &borrowed {
             Some(borrowed) => borrowed.take(|| taking.take_batch(batch)),

@@ -94,7 +94,8 @@ impl<A: Actor> Members<A> {
     where
         A: Handler<M>,
     {
-        let (members, mut outcome) = (self.list().await?, Ok(()));
+        let members = self.list().await?;
+        let mut outcome = Ok(());
         for member in &members {
             let tell = member.tell(message.clone());
             outcome = outcome.and(tell.await.map_err(Error::from));

@@ -319,7 +319,8 @@ impl Names for LocalSystem {
             return Box::pin(ready(Ok(Some(placed(address)))));
         }
         // An actor that has a state is dormant, even if it has never run in this program.
-        let (state, is_stored) = (self.states.read(name.clone()), self.states.contains(&name));
+        let state = self.states.read(name.clone());
+        let is_stored = self.states.contains(&name);
         Box::pin(async move { Ok((state.await?.is_some() || is_stored).then(|| placed(Address::named(name, true)))) })
     }
 
@@ -431,7 +432,8 @@ impl States for LocalSystem {
         type_name: &'static str,
         after: Option<String>,
     ) -> BoxFuture<'static, Result<Page<ListedState>, Refusal>> {
-        let (states, keys) = (self.states.clone(), self.page_of_keys(type_name, after.as_deref()));
+        let states = self.states.clone();
+        let keys = self.page_of_keys(type_name, after.as_deref());
         Box::pin(async move { Ok(states.read_page(type_name, keys).await) })
     }
 

@@ -338,7 +338,8 @@ impl LocalNames {
             LocalNameState::Live(_) => (created, start) = (false, false),
             LocalNameState::Troupe(ref troupe) => {
                 declaration.policy.troupe.into_iter().for_each(|size| troupe.resize(size));
-                (created, start) = (false, false);
+                created = false;
+                start = false;
             }
             // The name was either inserted above or started by another caller. `started` shows which.
             LocalNameState::Starting if found.proven || found.wanted || !found.held.is_empty() => {
@@ -442,7 +443,8 @@ impl LocalNames {
         }
         let is_freed = mem::take(&mut found.is_freed);
         if is_freed {
-            (found.proven, found.before) = (false, None);
+            found.proven = false;
+            found.before = None;
             found.held.iter_mut().for_each(|held| held.starts = held.envelope.origin.starts());
         }
         let failed = !told_to_stop && !is_freed && matches!(cause, ExitCause::Panicked(_) | ExitCause::Failed(_));
@@ -494,7 +496,10 @@ impl LocalNames {
     fn start_after(&self, system: &Arc<SystemInner>, name: &Arc<str>, rest: u64) {
         system.counters.restarts.fetch_add(1, Ordering::Relaxed);
         tracing::info!(global_name = %name, rest_ms = rest / 1_000_000, "restarting an actor");
-        let (table, epoch, name, weak) = (self.table.clone(), self.epoch.clone(), name.clone(), Arc::downgrade(system));
+        let table = self.table.clone();
+        let epoch = self.epoch.clone();
+        let name = name.clone();
+        let weak = Arc::downgrade(system);
         let later = Later::new(move || {
             if let Some(system) = weak.upgrade() {
                 start(&table, &epoch, &system, &name);

@@ -59,7 +59,8 @@ impl LocalTroupe {
         name: Option<Arc<str>>,
     ) -> Result<Arc<Self>> {
         let size = declaration.policy.troupe.unwrap_or(control::Troupe { max: 1, idle: 1 });
-        let (serial, inside) = (system.next_serial()?, Mutex::default());
+        let serial = system.next_serial()?;
+        let inside = Mutex::default();
         let troupe = Arc::new(Self { serial, size: Mutex::new(size), declaration, inside });
         let first = troupe.member(system)?;
         troupe.inside.lock().members.push(first);
@@ -87,7 +88,8 @@ impl LocalTroupe {
 
     /// Grows to the idle size, and returns the members. They count as used, because the caller sends to them directly.
     pub(super) fn members(&self, system: &Arc<SystemInner>) -> Result<Vec<Direct>> {
-        let (mut inside, size) = (self.inside.lock(), self.size());
+        let mut inside = self.inside.lock();
+        let size = self.size();
         if inside.closed {
             return Err(Error::NoSuchActor(format!("the troupe of {} has stopped", self.declaration.kind.name)));
         }
@@ -157,7 +159,8 @@ impl LocalTroupe {
 
     /// Checks for members to retire, for as long as the troupe has more members than it keeps when idle.
     fn watch(self: &Arc<Self>, system: &Arc<SystemInner>) {
-        let (troupe, weak): (Weak<Self>, Weak<SystemInner>) = (Arc::downgrade(self), Arc::downgrade(system));
+        let troupe: Weak<Self> = Arc::downgrade(self);
+        let weak: Weak<SystemInner> = Arc::downgrade(system);
         let look = Later::new(move || {
             if let (Some(troupe), Some(system)) = (troupe.upgrade(), weak.upgrade()) {
                 troupe.retire_idle(&system);

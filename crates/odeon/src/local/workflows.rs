@@ -33,7 +33,8 @@ impl LocalSystem {
     /// Sets the alarm for the next actor that is due, but not sooner than after `delay`.
     pub(super) fn schedule_wakes(&self, delay: Duration) {
         let (Some(due), Ok(system)) = (self.states.next_wake(), self.system()) else { return };
-        let (time, now) = (&system.clock, system.clock.monotonic());
+        let time = &system.clock;
+        let now = system.clock.monotonic();
         let latest = if time.is_paused() { clock::NEVER } else { now + clock::nanos(CHECK_INTERVAL) };
         let at = time.monotonic_at(due).min(latest).max(now + clock::nanos(delay));
         let mut alarm = self.wake_alarm.lock();
@@ -119,8 +120,8 @@ impl LocalSystem {
         if record.is_none_or(|record| !record.has_unfinished_work()) && self.names.forget(name.clone()).await? {
             return Ok(true);
         }
-        let (to, until) =
-            (RawRef::bound(&system, Address::named(name.clone(), false)), clock::fine() + clock::nanos(DELETE_WAIT));
+        let to = RawRef::bound(&system, Address::named(name.clone(), false));
+        let until = clock::fine() + clock::nanos(DELETE_WAIT);
         let ask = Ask::<(), _>::new(to, Builtin(WorkflowRequest::Delete), AskPath::to_any());
         match ask.timeout(DELETE_WAIT).await {
             Ok(_) | Err(Error::NoSuchActor(_)) => {}

@@ -62,7 +62,8 @@ struct Bridge(Mutex<BTreeMap<(String, Level), &'static Metadata<'static>>>);
 
 impl Bridge {
     fn lasting_metadata(&self, target: &str, level: Level) -> &'static Metadata<'static> {
-        let (mut known, mut key) = (self.0.lock(), (target.to_owned(), level));
+        let mut known = self.0.lock();
+        let mut key = (target.to_owned(), level);
         if known.len() >= TARGETS_MAX && !known.contains_key(&key) {
             key.0 = METADATA.target().to_owned();
         }

@@ -352,12 +352,15 @@ mod tests {
     fn nobody_waits_for_a_reader_that_stands_still() {
         for (read, write) in ends() {
             let output = Output::start(write, Format::Text).unwrap();
-            let (began, count) = (Instant::now(), 40_000);
+            let began = Instant::now();
+            let count = 40_000;
             for number in 0..count {
                 output.push(format!("{number:050}\n").as_bytes());
             }
             assert!(began.elapsed() < Duration::from_secs(5), "it took {:?}", began.elapsed());
-            let (mut next, mut missing, mut lines) = (0, 0, BufReader::new(read).lines());
+            let mut next = 0;
+            let mut missing = 0;
+            let mut lines = BufReader::new(read).lines();
             // There can be two gaps if the writer thread took its first lines late and thereby freed the buffer once.
             while next < count {
                 let line = lines.next().unwrap().unwrap();

@@ -9,7 +9,8 @@ use serde_json::{Value, json};
 use std::collections::BTreeMap;
 
 fn shown<T: Schema>(value: &T) -> Value {
-    let (bytes, shape) = (postcard::to_stdvec(value).unwrap(), Shape::read(&ShapeWriter::of::<T>()).unwrap());
+    let bytes = postcard::to_stdvec(value).unwrap();
+    let shape = Shape::read(&ShapeWriter::of::<T>()).unwrap();
     let mut from = Postcard::from_bytes(&bytes);
     let json = read(&shape, &mut from).unwrap();
     assert_eq!(from.finalize().unwrap(), [0_u8; 0]);

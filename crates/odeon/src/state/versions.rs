@@ -248,7 +248,9 @@ mod libraries {
 
     #[test]
     fn library_types_are_keys_and_are_shown_as_text() {
-        let (date, time, local) = ("2024-02-29", "13:05:09.250", "2024-02-29T13:05:09");
+        let date = "2024-02-29";
+        let time = "13:05:09.250";
+        let local = "2024-02-29T13:05:09";
         assert_key::<Uuid>(ID);
         assert!(
             [ID.to_uppercase(), ID.replace('-', "")].iter().all(|key| Uuid::from_key(key).is_err()),

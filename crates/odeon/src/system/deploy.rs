@@ -60,7 +60,8 @@ impl System {
         let wrong = |error: std::io::Error| {
             Error::other(format!("cannot read {}: {error}. Specify the path of a worker executable", path.display()))
         };
-        let (mut file, mut upload) = (File::open(path).map_err(wrong)?, None);
+        let mut file = File::open(path).map_err(wrong)?;
+        let mut upload = None;
         let bytes = file.metadata().map_err(wrong)?.len();
         if bytes > BUILD_BYTES_MAX {
             let text = format!(
@@ -316,9 +317,11 @@ impl Rollout {
         }
         self.review(&mut progress).await?;
         let is_settled = |now: &Deployment| now.next.is_none() && now.hosts.iter().all(|host| host.settled);
-        let (now, name) = (self.poll_until(&mut progress, is_settled, true).await?, &self.plan.name);
+        let now = self.poll_until(&mut progress, is_settled, true).await?;
+        let name = &self.plan.name;
         if let Some(host) = now.hosts.iter().find(|host| self.plan.aborted && host.state == "failed") {
-            let (host, detail) = (&host.host, &host.detail);
+            let detail = &host.detail;
+            let host = &host.host;
             return Err(Error::StartFailed(format!(
                 "{name}: the rollout was aborted, but {host} cannot return to the old version and may still run \
                  the new one: {detail}"
@@ -368,7 +371,8 @@ impl Rollout {
         reports_last: bool,
     ) -> Result<Deployment> {
         loop {
-            let (all, name) = (self.system.operate(OperatorCommand::Deployments).await?, &self.plan.name);
+            let all = self.system.operate(OperatorCommand::Deployments).await?;
+            let name = &self.plan.name;
             let all = Vec::<Deployment>::deserialize(all).map_err(Error::other)?;
             let is_own = |one: &&Deployment| {
                 let is_own_rollback = one.rollback_cause.is_some() && Some(one.attempt - 1) == self.attempt;

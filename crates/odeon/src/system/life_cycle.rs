@@ -122,7 +122,9 @@ impl Keys {
     pub async fn next(&mut self) -> Result<Option<String>> {
         while self.page.is_empty() && !self.is_last_page {
             let page = self.system.backend().keys(self.type_name, self.after.clone()).await?;
-            (self.page, self.is_last_page, self.after) = (page.items.into(), page.next.is_none(), page.next);
+            self.page = page.items.into();
+            self.is_last_page = page.next.is_none();
+            self.after = page.next;
         }
         Ok(self.page.pop_front())
     }

@@ -251,7 +251,8 @@ impl System {
     /// In a deployed worker, the future also completes when another version has taken over serving.
     pub fn stopping(&self) -> impl Future<Output = ()> + Send + use<> {
         self.inner.ends_service.store(true, std::sync::atomic::Ordering::Relaxed);
-        let (mut stopping, mut service) = (self.inner.stopping.subscribe(), self.inner.service.subscribe());
+        let mut stopping = self.inner.stopping.subscribe();
+        let mut service = self.inner.service.subscribe();
         async move {
             // An error means that the system was dropped, which also counts as stopping.
             tokio::select! {

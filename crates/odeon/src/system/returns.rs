@@ -176,7 +176,9 @@ impl SystemInner {
         };
         if let Some(returned) = unheard {
             self.counters.unheard.fetch_add(u64::from(returned.count()), Ordering::Relaxed);
-            let (to, reason, text) = (returned.to(), returned.reason(), returned.text());
+            let to = returned.to();
+            let reason = returned.reason();
+            let text = returned.text();
             tracing::debug!(%to, %reason, text, "a message was returned, but its sender was not notified");
         }
     }

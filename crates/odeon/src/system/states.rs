@@ -70,7 +70,8 @@ impl<A: Actor> States<A> {
             return Err(Error::Unsupported(format!("{} is not durable, so it has no saved states", A::TYPE)));
         };
         let Some((key, state)) = self.saved.next().await? else { return Ok(None) };
-        let (mut actor, _references) = ((self.initial)(&key), current::enter_system(&self.saved.system));
+        let mut actor = (self.initial)(&key);
+        let _references = current::enter_system(&self.saved.system);
         durable.erased.read_copy(&mut actor, &key, &state.0).map(|()| Some((key, actor)))
     }
 }
@@ -95,7 +96,9 @@ impl SavedStates {
     pub async fn next(&mut self) -> Result<Option<(String, StateBytes)>> {
         while self.page.is_empty() && !self.is_last_page {
             let page = self.system.backend().list_states(self.type_name, self.after.clone()).await?;
-            (self.page, self.is_last_page, self.after) = (page.items.into(), page.next.is_none(), page.next);
+            self.page = page.items.into();
+            self.is_last_page = page.next.is_none();
+            self.after = page.next;
         }
         Ok(self.page.pop_front().transpose()?)
     }

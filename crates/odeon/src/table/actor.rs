@@ -100,8 +100,10 @@ impl ActorTables {
             return Polled::default();
         }
         self.take_outcome(cell);
-        let ((version, committed), now) = (saves.versions(), Time::from_nanos(cell.head().system.clock.monotonic()));
-        let (mut cells, mut polled) = (Vec::from_iter(tables.iter().map(RawTable::lock)), Polled::default());
+        let (version, committed) = saves.versions();
+        let now = Time::from_nanos(cell.head().system.clock.monotonic());
+        let mut cells = Vec::from_iter(tables.iter().map(RawTable::lock));
+        let mut polled = Polled::default();
         match self.flusher.poll(&mut roots(&mut cells), Versions { next: version + 1, committed }, now) {
             FlushStep::Run(flush) => self.start(cell, flush, buffered_bytes(&cells)),
             FlushStep::Save => {
@@ -141,13 +143,17 @@ impl ActorTables {
         if let Some(error) = outcome.error().filter(|_| !self.is_failing) {
             tracing::error!(actor = %cell.head().label(), %error, "failed to write the pages of a table, and will retry");
         }
-        (self.running, self.is_failing) = (None, outcome.error().is_some());
+        self.running = None;
+        self.is_failing = outcome.error().is_some();
         self.flusher.finish(outcome);
     }
 
     fn start(&mut self, cell: &Arc<dyn AnyCell>, flush: Flush, bytes: usize) {
-        let ((finished, outcome), head) = (oneshot::channel(), cell.head());
-        let (system, pages, cell) = (head.system.clone(), ActorPages::of(head), Arc::downgrade(cell));
+        let (finished, outcome) = oneshot::channel();
+        let head = cell.head();
+        let system = head.system.clone();
+        let pages = ActorPages::of(head);
+        let cell = Arc::downgrade(cell);
         self.running = Some(outcome);
         let places = (bytes / (TABLE_FLUSHING_BYTES / TABLE_FLUSHES_AT_ONCE)).clamp(1, TABLE_FLUSHES_AT_ONCE);
         head.system.tokio.spawn(boxed(async move {

@@ -54,7 +54,8 @@ impl PageCache {
 
     pub(super) fn insert(&mut self, table: TableId, slot: Slot, page: CachedPage) {
         if self.recent_bytes + page.size() > TABLE_CACHE_BYTES / 2 {
-            (self.older, self.recent_bytes) = (mem::take(&mut self.recent), 0);
+            self.older = mem::take(&mut self.recent);
+            self.recent_bytes = 0;
         }
         self.recent_bytes += page.size();
         self.recent_bytes -= self.recent.insert((table, slot.page), page).map_or(0, |replaced| replaced.size());
@@ -78,7 +79,8 @@ mod tests {
 
     #[test]
     fn a_scan_neither_exceeds_the_limit_nor_evicts_a_page_that_is_in_use() {
-        let (mut cache, table) = (PageCache::default(), TableId { epoch: 1, number: 1 });
+        let mut cache = PageCache::default();
+        let table = TableId { epoch: 1, number: 1 };
         let page = CachedPage { bytes: vec![0; 64 << 10].into(), opened: None };
         for number in 0..2000 {
             cache.insert(table, Slot::first(number), page.clone());

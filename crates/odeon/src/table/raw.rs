@@ -227,7 +227,8 @@ impl RawRange {
 
     /// Returns all remaining rows.
     pub async fn all(&mut self) -> Result<Vec<(Key, Row)>> {
-        let (mut rows, mut bytes) = (Vec::new(), 0);
+        let mut rows = Vec::new();
+        let mut bytes = 0;
         while bytes <= TABLE_RANGE_BYTES_MAX {
             let batch = self.next_batch().await?;
             if batch.is_empty() {

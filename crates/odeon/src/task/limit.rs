@@ -35,10 +35,12 @@ impl ConcurrencyLimit {
     }
 
     fn warn(&self, AttemptState { kind, actor, system, .. }: &AttemptState) {
-        let (now, mut next) = (clock::fine(), self.next_warning.lock());
+        let now = clock::fine();
+        let mut next = self.next_warning.lock();
         if now >= *next && !system.is_stopping() {
             *next = now + clock::nanos(WARNING_INTERVAL);
-            let (task, concurrency) = (kind.name, kind.options.concurrency);
+            let task = kind.name;
+            let concurrency = kind.options.concurrency;
             tracing::warn!(%actor, task, concurrency, "an attempt has been queued for {WORK_STUCK:?} by the task's `concurrency`");
         }
     }

@@ -156,7 +156,8 @@ impl Task {
         }
         let time = &self.0.system.clock;
         let until = time.monotonic().saturating_add(clock::nanos(duration));
-        let (alarm, _asleep) = (time.timers.sleep_until(until), Asleep(&self.0));
+        let alarm = time.timers.sleep_until(until);
+        let _asleep = Asleep(&self.0);
         self.0.sleeps_until.store(until, Ordering::SeqCst);
         alarm.await;
     }

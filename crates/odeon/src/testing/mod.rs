@@ -186,7 +186,8 @@ impl TestSystem {
 
 impl TestHandle {
     async fn settle(&self) {
-        let (system, deadline) = (&self.system.inner, clock::fine() + clock::nanos(SETTLE_TIMEOUT));
+        let system = &self.system.inner;
+        let deadline = clock::fine() + clock::nanos(SETTLE_TIMEOUT);
         loop {
             let now = system.clock.monotonic();
             system.clock.advance_to(now);

@@ -55,7 +55,8 @@ async fn until(mut phases: watch::Receiver<Phase>, phase: Phase) {
 ///
 /// Fails if the worker has not [declared](crate::Worker::listen) the listener.
 pub async fn serve(system: &System, listener: &str, routes: Router) -> Result {
-    let ((phase, phases), stopping) = (watch::channel(Phase::Serving), system.stopping());
+    let (phase, phases) = watch::channel(Phase::Serving);
+    let stopping = system.stopping();
     let listener = HandoverListener { socket: system.listener(listener)?, phases: phases.clone() };
     let service =
         routes.layer(from_fn_with_state(phases, hand_over)).into_make_service_with_connect_info::<Connection>();

@@ -28,7 +28,8 @@ impl Attachment {
         worker.hosting.event_loop = Some(event_loop);
         let (system, link, _) = worker.attached(AgentDial::Inherited(socket)).await?;
         link.external.get_or_init(Mutex::default);
-        let (running, mut state) = (system.clone(), link.watch());
+        let running = system.clone();
+        let mut state = link.watch();
         system.inner.tokio.spawn(boxed(async move {
             drop(state.wait_for(|state| matches!(state, LinkState::Lost(_))).await);
             if !running.inner.is_stopping() {
@@ -53,8 +54,8 @@ impl Attachment {
     /// Returns the time of `CLOCK_BOOTTIME` until which named actors may run.
     #[must_use]
     pub fn lease(&self) -> Duration {
-        let (until, is_lost) =
-            (self.system.inner.gate.until(), matches!(*self.link.watch().borrow(), LinkState::Lost(_)));
+        let until = self.system.inner.gate.until();
+        let is_lost = matches!(*self.link.watch().borrow(), LinkState::Lost(_));
         if is_lost || until == clock::NEVER { Duration::ZERO } else { Duration::from_nanos(until) }
     }
 

@@ -296,7 +296,8 @@ impl Worker {
     /// Fails if the agent rejects the worker.
     pub async fn attach(self, socket: Socket) -> Result<System> {
         let (system, link, mut served) = self.attached(AgentDial::Given(socket)).await?;
-        let (running, state) = (system.clone(), link.watch());
+        let running = system.clone();
+        let state = link.watch();
         tokio::spawn(boxed(async move {
             match until_end(&running, state, &mut served).await {
                 WorkerEnd::Stop => stop(&running, &link, served).await,
@@ -346,12 +347,14 @@ impl Worker {
         self.types().try_for_each(ActorType::check)?;
         let program = ProgramInfo { processes: self.process_count()?, ..self.program };
         let greeted = greet(dial, Introduction { hello: self.hello(), program }).await?;
-        let (restless, event_loop) = (self.restless.unwrap_or(false), self.hosting.event_loop.take());
+        let restless = self.restless.unwrap_or(false);
+        let event_loop = self.hosting.event_loop.take();
         let config = SystemConfig { restless, event_loop, ..SystemConfig::default() };
         let system = system_of(Arc::new(LinkBackend(greeted.link.clone())), &greeted.admitted.welcome, config)?;
         self.kinds.iter().for_each(|kind| system.inner.know(kind));
         system.inner.capabilities.write().extend(std::mem::take(&mut self.capabilities));
-        let (names, dedicated) = (greeted.admitted.welcome.listeners.clone(), greeted.admitted.welcome.dedicated);
+        let names = greeted.admitted.welcome.listeners.clone();
+        let dedicated = greeted.admitted.welcome.dedicated;
         let mut greeted = greeted;
         for (name, descriptor) in names.into_iter().zip(std::mem::take(&mut greeted.admitted.listeners)) {
             system.add_listener(&name, TcpListener::from(descriptor));

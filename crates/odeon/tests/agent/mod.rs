@@ -130,7 +130,8 @@ impl Agent {
         self.lock().listens_at = bound.first().map(|listener| listener.local_addr().unwrap());
         let (number, welcome) = {
             let mut state = self.lock();
-            let (number, block) = (state.processes.len(), state.next_block + 1);
+            let number = state.processes.len();
+            let block = state.next_block + 1;
             state.next_block += 2;
             let process = Process {
                 outbox: outbox.clone(),
@@ -193,7 +194,8 @@ impl Agent {
         state.next_block += 1;
         let block = state.next_block;
         let process = &mut state.processes[process];
-        (process.placed_block, process.next_placed) = (block, Serial::first_of(block).0);
+        process.placed_block = block;
+        process.next_placed = Serial::first_of(block).0;
     }
 
     /// Dedicates each new process to one actor from now on.
@@ -340,7 +342,9 @@ impl State {
         match self.names.get_mut(name) {
             Some(record) if record.stopping => record.held.push(bytes),
             Some(Name { at: Some((process, place)), epoch, .. }) => {
-                let (process, place, epoch) = (*process, *place, *epoch);
+                let process = *process;
+                let place = *place;
+                let epoch = *epoch;
                 frame::set_to(&mut bytes, place, epoch);
                 self.push(process, &bytes);
                 self.say(from, &FromAgent::Resolved { name: name.into(), place, epoch });
@@ -518,8 +522,10 @@ impl State {
     fn ended(&mut self, serial: Serial) {
         let Some(key) = self.name_of(serial) else { return };
         let name = self.names.get_mut(&key).unwrap();
-        (name.at, name.stopping) = (None, false);
-        let (epoch, again) = (name.epoch, !name.held.is_empty());
+        name.at = None;
+        name.stopping = false;
+        let epoch = name.epoch;
+        let again = !name.held.is_empty();
         let dormant = name.on_stop == OnStop::Dormant;
         assert!(key.starts_with(&*name.type_name));
         for process in 0..self.processes.len() {

@@ -76,7 +76,8 @@ async fn a_full_mailbox_explains_its_refusal_and_keeps_accepted_messages() {
     let admin = Admin::over(agent.socket()).await.unwrap();
     let gated = system.named::<Gated>("behind");
     assert!(gated.ask(Seen).await.unwrap().is_empty());
-    let (target, mut told) = (gated.address(), 0);
+    let target = gated.address();
+    let mut told = 0;
     let refused = loop {
         match admin.tell_json(&target, "Record", r#"{"n": 1}"#, Duration::from_millis(1)).await {
             Ok(_) => told += 1,

@@ -400,7 +400,8 @@ async fn a_reply_that_was_deferred_before_a_delivery_waits_for_its_commit() {
     for commits in [true, false] {
         let agent = Agent::new();
         let system = odeon::worker![LazySender, Helper].attach(agent.socket()).await.unwrap();
-        let (sender, helper) = (system.named::<LazySender>("a"), system.named::<Helper>("a"));
+        let sender = system.named::<LazySender>("a");
+        let helper = system.named::<Helper>("a");
         sender.ask(Note(String::new())).await.unwrap();
         agent.hold_saves();
         let (reply, ()) = tokio::join!(sender.ask(DeferAndDeliver(helper.clone(), CHANGE.into())), async {
@@ -431,7 +432,8 @@ impl Document {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_save_above_the_limit_in_flight_begins_after_the_others_are_committed() {
     const BYTES: usize = 1_000_000;
-    let (agent, count) = (Agent::new(), STATES_SAVING_BYTES.div_ceil(BYTES));
+    let agent = Agent::new();
+    let count = STATES_SAVING_BYTES.div_ceil(BYTES);
     let system = odeon::worker![Document].attach(agent.socket()).await.unwrap();
     let documents: Vec<_> = (0..=count).map(|key| system.named::<Document>(key.to_string())).collect();
     for document in &documents {

@@ -128,7 +128,8 @@ async fn both_sides_count_the_same_outcomes() {
     let are_settled =
         |counts: &Counts| counts.accepted + counts.taken == 1002 && counts.outstanding + counts.waiting == 0;
     until("the agent is told", || are_settled(&pair.told(0)) && are_settled(&pair.told(1))).await;
-    let (one, two) = (pair.told(0), pair.told(1));
+    let one = pair.told(0);
+    let two = pair.told(1);
     assert_eq!((one.check(), two.check()), (Ok(()), Ok(())));
     assert_eq!((one.settled, one.returned), (1001, vec![(Reason::Failed, 1)]));
     assert_eq!((two.taken, two.handled, two.given_back), (1002, 1001, 1));

@@ -80,7 +80,8 @@ async fn a_process_says_that_its_named_actors_rest_whenever_a_lease_has_run_out(
     let named = one.named::<Counter>("rests");
     assert_eq!(named.ask(Count).await.unwrap(), 1);
     for round in 1..4 {
-        let (far, near) = (after(Duration::from_secs(600)), after(Duration::from_millis(50)));
+        let far = after(Duration::from_secs(600));
+        let near = after(Duration::from_millis(50));
         lease(&agent, 0, far);
         assert_eq!(named.ask(Count).await.unwrap(), 2 * round);
         // An earlier end than was said before, as when the lease is lost.
@@ -141,7 +142,8 @@ async fn what_a_named_actor_has_spawned_rests_with_it() {
     let near = after(Duration::from_millis(20));
     lease(&agent, 0, near);
     until("it says that they rest", || rests(&agent, 0, near)).await;
-    let (named, other) = (ticks(0), ticks(1));
+    let named = ticks(0);
+    let other = ticks(1);
     until("the nameless one's goes on", || ticks(1) > other + 30).await;
     assert_eq!(ticks(0), named, "the named one's rests");
     lease(&agent, 0, after(Duration::from_secs(600)));

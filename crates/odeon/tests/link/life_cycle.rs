@@ -45,8 +45,8 @@ async fn a_worker_that_is_told_to_stop_stops_its_actors() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_retired_worker_lets_its_service_finish_the_requests_in_flight() {
     let agent = Agent::new();
-    let ((begun, has_begun), (retired, is_retired)) =
-        (tokio::sync::oneshot::channel(), tokio::sync::oneshot::channel());
+    let (begun, has_begun) = tokio::sync::oneshot::channel();
+    let (retired, is_retired) = tokio::sync::oneshot::channel();
     let (answer, answered) = tokio::sync::oneshot::channel();
     let worker = odeon::worker![Recorder].serve(|system: System| async move {
         let recorder = system.create::<Recorder>(()).await?;

@@ -20,7 +20,8 @@ use std::{sync::atomic::Ordering, time::Duration};
 #[tokio::test(flavor = "multi_thread")]
 async fn tells_and_asks_cross_in_order_and_are_settled() {
     let pair = pair().await;
-    let (recorder, teller) = (pair.recorder().await, pair.teller("order").await);
+    let recorder = pair.recorder().await;
+    let teller = pair.teller("order").await;
     const COUNT: u64 = 20_000;
     assert_eq!(
         teller.ask(TellMany { to: recorder.clone(), from: 0, count: COUNT }).timeout(LONG).await.unwrap(),
@@ -110,7 +111,8 @@ async fn a_slow_actor_delays_only_its_own_sender() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_failed_tell_is_returned_and_a_failed_ask_reports_the_error() {
     let pair = pair().await;
-    let (recorder, teller) = (pair.recorder().await, pair.teller("failed").await);
+    let recorder = pair.recorder().await;
+    let teller = pair.teller("failed").await;
     teller.tell(TellFail { to: recorder.clone() }).await.unwrap();
     until("it came back", || BACK.lock().unwrap().get("failed").is_some_and(|back| back == &[(Reason::Failed, None)]))
         .await;
@@ -122,7 +124,8 @@ async fn a_failed_tell_is_returned_and_a_failed_ask_reports_the_error() {
 #[tokio::test(flavor = "multi_thread")]
 async fn messages_to_an_exited_actor_are_returned() {
     let pair = pair().await;
-    let (recorder, teller) = (pair.recorder().await, pair.teller("ended").await);
+    let recorder = pair.recorder().await;
+    let teller = pair.teller("ended").await;
     assert_eq!(recorder.ask(Double { n: 1 }).await.unwrap(), 2);
     recorder.stop();
     let address = recorder.address();

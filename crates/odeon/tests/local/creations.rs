@@ -66,7 +66,8 @@ async fn run(folder: &TempDir, owner: Option<&str>) -> odeon::Result<String> {
 #[tokio::test]
 async fn a_reminder_starts_its_actor_with_the_arguments_of_its_creation() {
     let folder = tempdir().unwrap();
-    let (system, mut latest) = (open(&folder), 0);
+    let system = open(&folder);
+    let mut latest = 0;
     for (name, owner) in [(NAME, "ann"), ("kitchen", "bob")] {
         let alarm = system.create::<Alarm>(owner.to_owned()).global_name(name).await.unwrap();
         latest = alarm.ask(Set).await.unwrap();

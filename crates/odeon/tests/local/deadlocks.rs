@@ -65,7 +65,8 @@ fn peer(system: &System, index: usize) -> ActorRef<Peer> {
 
 /// Lets the peers from 0 on each make one ask, given as its receiver, message and timeout. Returns the errors.
 async fn meet(system: &System, test: usize, asks: Vec<(usize, Ping, u64)>) -> Vec<String> {
-    let (of, mut all) = (asks.len(), tokio::task::JoinSet::new());
+    let of = asks.len();
+    let mut all = tokio::task::JoinSet::new();
     for (from, (to, ping, timeout_ms)) in asks.into_iter().enumerate() {
         let meet = Meet { test, of, to: peer(system, to), ping, timeout_ms };
         all.spawn(peer(system, from).ask(meet).timeout(Duration::from_millis(2 * MINUTE)));

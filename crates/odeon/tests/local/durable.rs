@@ -192,8 +192,9 @@ async fn states_in_a_folder_outlive_their_program() {
 #[tokio::test]
 async fn an_idle_actor_is_deactivated_and_reactivated() {
     let system = System::local().in_memory();
-    let (resting, busy, waits) =
-        (system.named::<Resting>("a"), system.named::<Resting>("busy"), system.named::<Resting>("waits"));
+    let resting = system.named::<Resting>("a");
+    let busy = system.named::<Resting>("busy");
+    let waits = system.named::<Resting>("waits");
     resting.ask(Add(7)).await.unwrap();
     waits.tell(Later).await.unwrap();
     busy.ask(Add(1)).await.unwrap();

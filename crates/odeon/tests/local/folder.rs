@@ -55,7 +55,8 @@ fn state_offset(file: &[u8]) -> usize {
 /// Rewrites a file in format 1, which has no checksum.
 fn rewrite_in_format_1(file: &Path, epoch: u64) {
     let bytes = fs::read(file).unwrap();
-    let (length, state) = ((NAME.len() as u32).to_le_bytes(), &bytes[state_offset(&bytes)..]);
+    let length = (NAME.len() as u32).to_le_bytes();
+    let state = &bytes[state_offset(&bytes)..];
     let parts = [b"odeon state 1\n", &epoch.to_le_bytes()[..], &1_u64.to_le_bytes(), &length, NAME.as_bytes(), state];
     fs::write(file, parts.concat()).unwrap();
 }
@@ -98,7 +99,8 @@ async fn the_file_of_a_dormant_actor_is_gone_when_its_deletion_returns() {
 #[tokio::test]
 async fn a_removal_that_fails_is_reported_and_the_actor_stays() {
     let (folder, file) = folder_with_state().await;
-    let (system, aside) = (open(folder.path()).unwrap(), folder.path().join("aside"));
+    let system = open(folder.path()).unwrap();
+    let aside = folder.path().join("aside");
     fs::rename(&file, &aside).and_then(|()| fs::create_dir(&file)).unwrap();
     system.forget_name(NAME).await.unwrap_err();
     fs::remove_dir(&file).and_then(|()| fs::rename(&aside, &file)).unwrap();
@@ -206,7 +208,8 @@ async fn a_state_from_before_the_folder_was_set_is_written_to_it() {
 /// A copy of the folder of a running program is what a crash would leave.
 #[tokio::test]
 async fn simultaneous_saves_share_the_journal_and_survive_a_crash() {
-    let (folder, crashed) = (tempdir().unwrap(), tempdir().unwrap());
+    let folder = tempdir().unwrap();
+    let crashed = tempdir().unwrap();
     let system = open(folder.path()).unwrap();
     let add_to_all = async |system: &System, amount| {
         let totals = (0..50).map(|key| system.named::<Total>(key.to_string()));
@@ -217,7 +220,8 @@ async fn simultaneous_saves_share_the_journal_and_survive_a_crash() {
         }
         values
     };
-    let (journal, mut rounds) = (folder.path().join("journal"), 0);
+    let journal = folder.path().join("journal");
+    let mut rounds = 0;
     // A checkpoint that begins during the copy renames the journal, and the round is then repeated.
     loop {
         rounds += 1;

@@ -96,7 +96,8 @@ async fn a_killed_actor_ends_in_the_middle_of_its_handler() {
     let queued = tokio::spawn(worker.ask(Life));
     eventually("the second waits", async || system.stats().waiting == 1).await;
     worker.kill();
-    let (sleeping, queued) = (sleeping.await.unwrap().unwrap_err(), queued.await.unwrap().unwrap_err());
+    let sleeping = sleeping.await.unwrap().unwrap_err();
+    let queued = queued.await.unwrap().unwrap_err();
     assert_eq!((sleeping.kind(), sleeping.may_have_run()), ("actor_stopped", true));
     assert_eq!((queued.kind(), queued.may_have_run()), ("actor_stopped", false));
     eventually("it is dropped without stopping", async || {

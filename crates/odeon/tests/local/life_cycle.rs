@@ -155,7 +155,8 @@ async fn a_wake_does_not_create_an_actor_that_is_expiring() {
 async fn a_wake_does_not_create_an_actor_that_a_caller_is_deleting() {
     let system = TestSystem::new();
     for round in 0..RACE_ROUNDS {
-        let (guest, caller) = (system.named::<Guest>("a"), System::clone(&system));
+        let guest = system.named::<Guest>("a");
+        let caller = System::clone(&system);
         guest.ask(Book(DAY)).await.unwrap();
         system.advance(DAY / 2).await;
         let deletion = tokio::spawn(async move { caller.delete(&guest).await });

@@ -244,7 +244,8 @@ async fn an_ask_is_answered_at_once_later_or_by_another() {
     assert_eq!(one.add(Add { one: 2, two: 4 }).await.unwrap(), 6);
     assert_eq!(one.passed(Passed { by: two.clone() }).await.unwrap(), 21);
     assert_eq!(two.added(Added).await.unwrap(), 1);
-    let (first, second) = (tokio::spawn(one.ask(Later)), tokio::spawn(one.ask(Later)));
+    let first = tokio::spawn(one.ask(Later));
+    let second = tokio::spawn(one.ask(Later));
     eventually("both are kept", async || {
         one.tell(Release).await.unwrap();
         first.is_finished() && second.is_finished()
@@ -260,8 +261,8 @@ async fn an_ask_is_answered_at_once_later_or_by_another() {
 #[tokio::test]
 async fn forwarded_tells_are_returned_if_tens_of_thousands_are_queued() {
     let system = System::local();
-    let (busy, forwarder) =
-        (system.create::<Calculator>(()).await.unwrap(), system.create::<Calculator>(()).await.unwrap());
+    let busy = system.create::<Calculator>(()).await.unwrap();
+    let forwarder = system.create::<Calculator>(()).await.unwrap();
     busy.tell(Hold { gate: 2 }).await.unwrap();
     eventually("it is busy, and takes nothing more", async || system.stats().waiting == 0).await;
     for _ in 0..FORWARDED_MAX + 8 {
@@ -496,7 +497,8 @@ impl Refuser {
 #[tokio::test]
 async fn a_failed_tell_of_a_program_is_returned_to_it() {
     let system = System::local();
-    let (refuser, sink) = (system.create::<Refuser>(()).await.unwrap(), system.create::<Sink>(()).await.unwrap());
+    let refuser = system.create::<Refuser>(()).await.unwrap();
+    let sink = system.create::<Sink>(()).await.unwrap();
     let mut returned = system.returned().unwrap();
     assert!(returned.try_next().is_none());
     let second = system.returned().unwrap_err();
@@ -552,10 +554,12 @@ async fn returned_messages_without_a_recipient_are_counted() {
 #[tokio::test]
 async fn dead_letters_are_published_while_there_is_a_subscriber() {
     let system = System::local();
-    let (refuser, sink) = (system.create::<Refuser>(()).await.unwrap(), system.create::<Sink>(()).await.unwrap());
+    let refuser = system.create::<Refuser>(()).await.unwrap();
+    let sink = system.create::<Sink>(()).await.unwrap();
     refuser.tell(Refuse { number: 0 }).await.unwrap();
     eventually("it came back", async || system.stats().dead_letters == 1).await;
-    let (mut one, mut two) = (system.dead_letters().unwrap(), system.dead_letters().unwrap());
+    let mut one = system.dead_letters().unwrap();
+    let mut two = system.dead_letters().unwrap();
     refuser.tell(Refuse { number: 1 }).await.unwrap();
     let letter = one.next().await.unwrap();
     assert_eq!(two.next().await.unwrap(), letter);

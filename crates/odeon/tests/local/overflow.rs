@@ -93,8 +93,10 @@ async fn a_deletion_waits_for_the_backlog() {
 
 #[tokio::test]
 async fn a_stored_backlog_continues_only_with_all_its_pages_and_then_frees_them() {
-    let (folder, blocker) = (tempfile::tempdir().unwrap(), tempfile::NamedTempFile::new().unwrap());
-    let (receiver, state) = (blocker.path().display().to_string(), folder.path().join("overflow.shore%2fa.state"));
+    let folder = tempfile::tempdir().unwrap();
+    let blocker = tempfile::NamedTempFile::new().unwrap();
+    let receiver = blocker.path().display().to_string();
+    let state = folder.path().join("overflow.shore%2fa.state");
     let open = || System::local().keep_states_in(folder.path()).unwrap();
     let tables = || fs::read_dir(state.with_extension("tables")).into_iter().flatten().map(|of| of.unwrap().path());
     let system = open();
@@ -103,7 +105,8 @@ async fn a_stored_backlog_continues_only_with_all_its_pages_and_then_frees_them(
     system.stop().await;
 
     let pages = tables().max_by_key(|table| fs::read_dir(table).unwrap().count()).unwrap();
-    let (page, aside) = (pages.join("20.0"), folder.path().join("aside"));
+    let page = pages.join("20.0");
+    let aside = folder.path().join("aside");
     fs::rename(&page, &aside).unwrap();
     let system = open();
     let error = system.named::<Shore>("a").ask(Arrived).await.unwrap_err().to_string();

@@ -23,7 +23,8 @@ impl Cache {
         if let Some(value) = self.value {
             return Reply::now(value);
         }
-        let ((reply, later), released) = (ctx.reply_later(), self.released.clone());
+        let (reply, later) = ctx.reply_later();
+        let released = self.released.clone();
         ctx.pipe(async move {
             released.notified().await;
             Loaded(reply, 21)

@@ -67,7 +67,8 @@ impl Forgetful {
 /// Returns a system, its time, and a bell that has handled `set`.
 async fn bell(set: Set) -> (TestSystem, SystemTime, ActorRef<Bell>) {
     let system = TestSystem::new();
-    let (began, bell) = (system.now(), system.named::<Bell>("a"));
+    let began = system.now();
+    let bell = system.named::<Bell>("a");
     bell.ask(set).await.unwrap();
     (system, began, bell)
 }
@@ -121,7 +122,8 @@ async fn a_reminder_fires_after_a_standalone_program_has_restarted() {
     system.named::<Bell>("a").ask(Set::Once(Ring::default(), Duration::from_millis(300))).await.unwrap();
     system.stop().await;
     let file = folder.path().join("reminders.bell%2fa.state");
-    let (before, system) = (std::fs::read(&file).unwrap(), open());
+    let before = std::fs::read(&file).unwrap();
+    let system = open();
     // A message would wake the actor, so the test watches its file.
     crate::common::eventually("the reminder's effect is saved", async || {
         std::fs::read(&file).is_ok_and(|now| now.len() < before.len())

@@ -17,7 +17,8 @@ struct Order {
 #[actor("states.order", durable = "always")]
 impl Order {
     fn pay(&mut self, Pay(cents): Pay) {
-        (self.paid, self.padding) = (cents, "x".repeat(400_000));
+        self.paid = cents;
+        self.padding = "x".repeat(400_000);
     }
 }
 

@@ -106,7 +106,8 @@ struct Fixture {
 
 impl Fixture {
     fn new() -> Self {
-        let (system, calls) = (TestSystem::new(), Arc::<Mutex<Vec<_>>>::default());
+        let system = TestSystem::new();
+        let calls = Arc::<Mutex<Vec<_>>>::default();
         let recorded = calls.clone();
         system.fake_task(move |call, task| {
             recorded.lock().push(task.id().to_owned());
@@ -229,7 +230,8 @@ async fn queued_attempts_do_not_time_out_and_a_full_actor_recovers() {
 
 #[tokio::test]
 async fn a_full_actor_takes_the_message_that_cancels_a_task() {
-    let (test, key) = (Fixture::new(), "k".repeat(180_000));
+    let test = Fixture::new();
+    let key = "k".repeat(180_000);
     test.call(&key, Behaviour::Takes(20)).await;
     assert!(matches!(test.caller.ask(Call("more".into(), Behaviour::Takes(0))).await, Err(Error::Full(_))));
     test.caller.ask(Cancel(key)).await.unwrap();

@@ -63,7 +63,8 @@ impl FakeMetronome {
 #[tokio::test]
 async fn timers_follow_the_paused_clock_and_a_crash_loses_unsaved_changes() {
     let system = TestSystem::new();
-    let (metronome, probe) = (system.named::<Metronome>("a"), system.probe::<Tick>().await);
+    let metronome = system.named::<Metronome>("a");
+    let probe = system.probe::<Tick>().await;
     metronome.ask(Start(probe.recipient())).await.unwrap();
     system.advance(Duration::from_secs(59)).await;
     probe.expect_none().await;
@@ -76,7 +77,8 @@ async fn timers_follow_the_paused_clock_and_a_crash_loses_unsaved_changes() {
 #[tokio::test]
 async fn a_named_probe_replies_as_it_was_told() {
     let system = TestSystem::new();
-    let (probe, asker) = (system.probe_named::<Metronome, Count>("a").await, system.named::<Asker>("a"));
+    let probe = system.probe_named::<Metronome, Count>("a").await;
+    let asker = system.named::<Asker>("a");
     probe.will_reply(Ok(7)).await;
     assert_eq!(asker.ask(CountOf("a".into())).await.unwrap(), 7);
     assert!(asker.ask(CountOf("a".into())).await.unwrap_err().to_string().contains("will_reply"));

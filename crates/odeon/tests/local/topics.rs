@@ -55,7 +55,8 @@ impl Listener {
 #[tokio::test]
 async fn a_subscriber_gets_the_messages_of_its_topic_and_type_while_it_is_subscribed() {
     let test = TestSystem::new();
-    let (listener, numbers) = (test.named::<Listener>("a"), test.topic::<Number>("numbers"));
+    let listener = test.named::<Listener>("a");
+    let numbers = test.topic::<Number>("numbers");
     numbers.publish(Number(0)).unwrap();
     let mut subscription = numbers.subscribe().await.unwrap();
     for _ in 0..2 {
@@ -73,7 +74,8 @@ async fn a_subscriber_gets_the_messages_of_its_topic_and_type_while_it_is_subscr
 #[tokio::test]
 async fn a_slow_actor_is_told_how_many_it_has_missed_even_if_nothing_follows() {
     let system = System::local();
-    let (listener, numbers) = (system.named::<Listener>("a"), system.topic::<Number>("numbers"));
+    let listener = system.named::<Listener>("a");
+    let numbers = system.topic::<Number>("numbers");
     listener.ask(Listen(true)).await.unwrap();
     let (paused, mut inbox) = system.inbox::<Number>().unwrap();
     listener.tell(Pause(paused)).await.unwrap();

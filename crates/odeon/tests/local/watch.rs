@@ -75,7 +75,9 @@ async fn exits_of(test: &TestSystem, watcher: &ActorRef<Watcher>) -> Vec<(Addres
 async fn a_watch_reports_the_cause_of_each_kind_of_exit() {
     let system = System::local();
     let target = async || system.create::<Target>(()).await.unwrap();
-    let (stopped, killed, crashed) = (target().await, target().await, target().await);
+    let stopped = target().await;
+    let killed = target().await;
+    let crashed = target().await;
     killed.tell(Hang).await.unwrap();
     let watches = [&stopped, &killed, &crashed].map(|target| system.watch(target));
     stopped.stop();
@@ -95,7 +97,9 @@ async fn a_watch_reports_the_cause_of_each_kind_of_exit() {
 #[tokio::test]
 async fn watching_twice_gives_one_message_and_a_cancelled_watch_gives_none() {
     let test = TestSystem::new();
-    let (watcher, target, other) = (test.named::<Watcher>("w"), test.named::<Target>("a"), test.named::<Target>("b"));
+    let watcher = test.named::<Watcher>("w");
+    let target = test.named::<Target>("a");
+    let other = test.named::<Target>("b");
     for watched in [&target, &target, &other] {
         watcher.ask(Follow(watched.address())).await.unwrap();
     }

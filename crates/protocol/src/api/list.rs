@@ -130,7 +130,9 @@ impl ListQuery {
             SortKey::Handled => Reverse(item.handled()),
         };
         let order = |one: &T, other: &T| rank(one).cmp(&rank(other)).then_with(|| one.key().cmp(&other.key()));
-        let (limit, mut kept, mut has_more) = (self.limit.unwrap_or(usize::MAX), Vec::new(), false);
+        let limit = self.limit.unwrap_or(usize::MAX);
+        let mut kept = Vec::new();
+        let mut has_more = false;
         for item in items.into_iter().filter(|item| self.matches(item)) {
             kept.push(item);
             if kept.len() > limit.saturating_mul(2) {
@@ -153,7 +155,9 @@ impl ListQuery {
     ///
     /// The result ends where the shortest unfinished page ends, because later entries of that source are not known yet.
     pub fn merge<T: Listed>(&self, pages: impl IntoIterator<Item = Page<T>>) -> Page<T> {
-        let (mut items, mut missing, mut ends) = (Vec::new(), Vec::new(), Vec::new());
+        let mut items = Vec::new();
+        let mut missing = Vec::new();
+        let mut ends = Vec::new();
         for page in pages {
             items.extend(page.items);
             missing.extend(page.missing);
@@ -175,7 +179,8 @@ mod tests {
     use proptest::prelude::*;
 
     fn actor(number: u64) -> ActorRow {
-        let (name, type_name) = (Some(format!("a/{number}")), format!("t{}", number % 2));
+        let name = Some(format!("a/{number}"));
+        let type_name = format!("t{}", number % 2);
         ActorRow { name, type_name, mailbox: number % 7, ..ActorRow::default() }
     }
 

@@ -231,7 +231,8 @@ fn lines<T: Serialize + std::fmt::Debug>(messages: &[T]) -> impl Iterator<Item =
 #[test]
 fn golden_vectors() {
     let causes = [ExitCause::Drained, ExitCause::Unfit("gpu".into())];
-    let (to_agent, from_agent) = (to_agent(), from_agent());
+    let to_agent = to_agent();
+    let from_agent = from_agent();
     let grown = [cut_off()];
     let said = lines(&to_agent).chain(lines(&from_agent)).chain(lines(&grown));
     let written: Vec<String> = said.chain(lines(&[Signal::Stop, Signal::Kill])).chain(lines(&causes)).collect();

@@ -364,7 +364,9 @@ pub const FLOW_ORDER_BITS: u32 = 26;
 pub fn order_of(frame: &[u8]) -> u64 {
     let word = |at: usize| frame.get(at..at + 8).and_then(|bytes| bytes.try_into().ok()).map_or(0, u64::from_le_bytes);
     // See the table in the module documentation of `frame`.
-    let (to, from, flow) = (word(32), word(56), word(80) & ((1 << FLOW_ORDER_BITS) - 1));
+    let to = word(32);
+    let from = word(56);
+    let flow = word(80) & ((1 << FLOW_ORDER_BITS) - 1);
     let answers = !matches!(kind_of(frame), Some(Kind::Tell | Kind::Ask | Kind::Signal));
     let (one, other) = match (flow, answers) {
         (0, _) => (to, from),

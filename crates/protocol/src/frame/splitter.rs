@@ -53,7 +53,8 @@ impl Splitter {
             return Err(FrameError::TooBig { bytes: length });
         }
         if self.buffer.len() < length {
-            let (missing, has) = (length - self.buffer.len(), self.buffer.len());
+            let missing = length - self.buffer.len();
+            let has = self.buffer.len();
             if has < RESERVE_AFTER_BYTES {
                 self.buffer.reserve(missing.min(RESERVE_AFTER_BYTES));
             } else if self.buffer.capacity() < length {

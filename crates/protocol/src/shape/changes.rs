@@ -171,7 +171,8 @@ impl Comparison {
     }
 
     fn fields(&mut self, written: &[ShapeField], own: &[ShapeField], place: &Place) -> Vec<ValueCheck> {
-        let (pairs, mut checks) = (pair(written, own), Vec::new());
+        let pairs = pair(written, own);
+        let mut checks = Vec::new();
         for (field, index) in written.iter().zip(&pairs) {
             let name = field.current_name();
             if let Some(target) =
@@ -212,7 +213,8 @@ impl Comparison {
     }
 
     fn variants(&mut self, written: &[ShapeField], own: &[ShapeField], place: &Place) -> ValueCheck {
-        let (pairs, mut checks) = (pair(written, own), Vec::new());
+        let pairs = pair(written, own);
+        let mut checks = Vec::new();
         for (variant, index) in written.iter().zip(&pairs) {
             let name = variant.current_name();
             let Some(own) = index.map(|index| &own[index]) else {

@@ -153,7 +153,8 @@ impl Plain {
 
     /// Returns whether the values of this number type survive as the other one.
     pub(super) fn fit_as(self, other: Self) -> Fit {
-        let ((least, most), (other_least, other_most)) = (self.exact_range(), other.exact_range());
+        let (least, most) = self.exact_range();
+        let (other_least, other_most) = other.exact_range();
         match self != Self::U128 && other_least <= least && most <= other_most {
             true => Fit::Always,
             false if other.is_float() => Fit::Rounded,

@@ -84,7 +84,8 @@ fn is_digits(text: &str) -> bool {
 fn decimal(text: &str) -> Option<String> {
     /// Python's `decimal.MAX_EMAX`.
     const EXPONENT_MAX: u64 = 999_999_999_999_999_999;
-    let (sign, number) = (if text.starts_with('-') { "-" } else { "" }, text.strip_prefix(['+', '-']).unwrap_or(text));
+    let sign = if text.starts_with('-') { "-" } else { "" };
+    let number = text.strip_prefix(['+', '-']).unwrap_or(text);
     if matches!(number, "inf" | "infinity") {
         return Some(format!("{sign}inf"));
     }
@@ -109,9 +110,11 @@ const fn year_start(year: i64) -> i64 {
 }
 
 fn day_number(text: &str) -> Option<i64> {
-    let (pattern, digits) = (text.replace(|one: char| one.is_ascii_digit(), "0"), text.replace(['-', 'W'], ""));
+    let pattern = text.replace(|one: char| one.is_ascii_digit(), "0");
+    let digits = text.replace(['-', 'W'], "");
     let number = |range| digits.get(range).and_then(|part: &str| part.parse::<i64>().ok());
-    let (year, period) = (number(0..4).filter(|year| *year > 0)?, number(4..6).filter(|period| *period > 0)?);
+    let year = number(0..4).filter(|year| *year > 0)?;
+    let period = number(4..6).filter(|period| *period > 0)?;
     let day = number(6..digits.len()).unwrap_or(1) - 1;
     let (start, end) = match &*pattern {
         "0000-00-00" | "00000000" => {

@@ -33,7 +33,8 @@ pub fn schema(shape: &Shape, notes: &FieldNotes) -> Value {
             json!({ "type": "array", "items": of(item), "minItems": count, "maxItems": count })
         }
         Shape::Tuple(parts) => {
-            let (count, items) = (parts.len(), parts.iter().map(of).collect::<Value>());
+            let count = parts.len();
+            let items = parts.iter().map(of).collect::<Value>();
             let mut tuple = json!({ "type": "array", "prefixItems": items, "minItems": count, "maxItems": count });
             if let Some(dtype) = dtype_of_array(parts) {
                 tuple["examples"] = json!([[dtype, [0], []]]);

@@ -76,7 +76,8 @@ fn show_parts(parts: &[Part], mut numbers: &[i64]) -> Option<String> {
                 (format!("{year:04}-{:02}-{:02}", month + 1, day - starts[month]), rest)
             }
             (Part::Time, [hour, minute, second, nanos, rest @ ..]) => {
-                let (separator, fraction) = (if text.is_empty() { "" } else { "T" }, format!(".{nanos:09}"));
+                let separator = if text.is_empty() { "" } else { "T" };
+                let fraction = format!(".{nanos:09}");
                 let fraction = fraction.trim_end_matches('0').trim_end_matches('.');
                 (format!("{separator}{hour:02}:{minute:02}:{second:02}{fraction}"), rest)
             }
@@ -86,7 +87,8 @@ fn show_parts(parts: &[Part], mut numbers: &[i64]) -> Option<String> {
             }
             _ => return None,
         };
-        (text, numbers) = (text + &shown, rest);
+        text = text + &shown;
+        numbers = rest;
     }
     Some(text)
 }
@@ -102,7 +104,8 @@ fn parse_parts(parts: &[Part], mut text: &str) -> Option<Vec<i64>> {
                 let (date, rest) = text.split_once('T').unwrap_or((text, ""));
                 let [year, month, day] = split(date, '-')?[..] else { return None };
                 let starts = month_starts(year);
-                let (start, end) = (*starts.get((month as usize).checked_sub(1)?)?, *starts.get(month as usize)?);
+                let start = *starts.get((month as usize).checked_sub(1)?)?;
+                let end = *starts.get(month as usize)?;
                 numbers.extend([year, Some(start + day).filter(|ordinal| (start + 1..=end).contains(ordinal))?]);
                 text = rest;
             }

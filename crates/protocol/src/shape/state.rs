@@ -83,7 +83,8 @@ impl StateSchema {
         // A state that is older than the earlier type has only some of its fields.
         let similar: Vec<_> = upgrades()
             .filter(|route| {
-                let (fit, direct) = (likeness(saved, self.fields(*route)), likeness(saved, &self.own));
+                let fit = likeness(saved, self.fields(*route));
+                let direct = likeness(saved, &self.own);
                 let is_converted = || is_clean(Route::Direct) && shows_conversion(*route);
                 let is_better = match is_unreadable {
                     true => fit.1 > 0,
@@ -101,7 +102,8 @@ impl StateSchema {
     /// state lacks a field that the conversion consumes, or it has a wider number than the earlier type.
     fn shows_conversion(&self, saved: &[ShapeField], route: Route) -> bool {
         let changes = |route| self.compare(saved, route).map(|found| found.changes).unwrap_or_default();
-        let (direct, earlier) = (changes(Route::Direct), self.fields(route));
+        let direct = changes(Route::Direct);
+        let earlier = self.fields(route);
         let pairs = earlier.iter().zip(pair(earlier, &self.own));
         let names: Vec<_> =
             pairs.filter_map(|(field, own)| Some((field.current_name(), self.own[own?].current_name()))).collect();
@@ -249,7 +251,8 @@ impl StateSchema {
                  correct, add `purge = \"{CONVERTED}\"`"
             ));
         }
-        let (own, whole) = (self.fields(route), saved.iter().position(|field| field.name.is_empty()));
+        let own = self.fields(route);
+        let whole = saved.iter().position(|field| field.name.is_empty());
         if let [ShapeField { name, shape, .. }] = own
             && name.is_empty()
         {
@@ -260,7 +263,9 @@ impl StateSchema {
         {
             return Err(format!("it was written as {shape} and is a struct here"));
         }
-        let (pairs, mut steps, mut sources) = (pair(saved, own), Vec::new(), Vec::new());
+        let pairs = pair(saved, own);
+        let mut steps = Vec::new();
+        let mut sources = Vec::new();
         for (index, field) in own.iter().enumerate() {
             match (pairs.iter().position(|paired| *paired == Some(index)), missing.get(index)) {
                 (Some(source), _) => {
@@ -290,7 +295,8 @@ impl StateSchema {
             while self.own.iter().any(|own| own.name == field.name)
                 || carried.iter().any(|other| other.name == field.name)
             {
-                (field.name, field.aliases) = (format!("{}#replaced", field.name), Vec::new());
+                field.name = format!("{}#replaced", field.name);
+                field.aliases = Vec::new();
             }
             carried.push(field);
         }
@@ -400,7 +406,8 @@ mod tests {
             upgrades: vec![fields(earlier)],
             purged: purged.iter().map(|name| (*name).to_owned()).collect(),
         };
-        let (wrong, before) = (schema("euros", &[]), fields("euros note"));
+        let wrong = schema("euros", &[]);
+        let before = fields("euros note");
         assert!(wrong.blocked_upgrade(&before).unwrap().1.contains("`note`"));
         assert_eq!(schema("euros note", &[]).blocked_upgrade(&before), None);
         let marked = [wrong.own.clone(), wrong.markers().iter().map(SavedField::parsed).collect()].concat();

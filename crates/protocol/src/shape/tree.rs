@@ -397,7 +397,8 @@ impl<'a> Parser<'a> {
             let offset = self.length - self.rest.len();
             let default = (self.default_at)(offset);
             let length = self.count()?;
-            let (name, shape) = (str::from_utf8(self.take(length.into())?).ok()?, self.shape(depth)?);
+            let name = str::from_utf8(self.take(length.into())?).ok()?;
+            let shape = self.shape(depth)?;
             match parse_names_entry(name).filter(|_| shape == Shape::Plain(Plain::Unit)) {
                 Some((name, aliases)) => {
                     if let Some(field) = fields.iter_mut().find(|field| field.name == name) {

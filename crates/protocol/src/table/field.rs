@@ -64,7 +64,9 @@ impl StoredTable {
     #[must_use]
     pub fn overflow(state: &[u8]) -> Option<Result<Self, Unreadable>> {
         let [_, shape, value] = raw_fields(state).find(|[name, ..]| *name == OVERFLOW_FIELD.as_bytes())?;
-        let (name, shape, value) = (OVERFLOW_FIELD.into(), shape.into(), value.into());
+        let name = OVERFLOW_FIELD.into();
+        let shape = shape.into();
+        let value = value.into();
         Some(Self::parse(&SavedField { name, aliases: Vec::new(), shape, value }))
     }
 
@@ -78,14 +80,16 @@ impl StoredTable {
         let parsed = field.parsed();
         let (key, row) = parsed.shape.table().ok_or(Unreadable::Malformed)?.clone();
         let StateBytes(root) = decode(&field.value).map_err(|_| Unreadable::Malformed)?;
-        let (name, current_name) = (field.name.clone(), parsed.current_name().to_owned());
+        let name = field.name.clone();
+        let current_name = parsed.current_name().to_owned();
         Ok(Self { name, current_name, key, row, root: TableRoot::decode(&root)? })
     }
 
     /// Returns the state with another root for this table.
     #[must_use]
     pub fn replace_root(&self, state: &[u8], root: &TableRoot) -> Vec<u8> {
-        let (mut out, root) = (Vec::new(), encode(&StateBytes::from(root.encode())));
+        let mut out = Vec::new();
+        let root = encode(&StateBytes::from(root.encode()));
         begin_state(&mut out);
         for [name, shape, value] in raw_fields(state) {
             append_parts(&mut out, [name, shape, if name == self.name.as_bytes() { &root } else { value }]);

@@ -110,11 +110,13 @@ impl RowFormat {
             Some(shape) => RowShape::new(&shape.as_str().and_then(unhex).ok_or(RowError::Schema)?),
             None => self.stored.clone(),
         };
-        let (shape, value) = (self.shape(&stored), line.get("value").ok_or(RowError::NoValue)?);
+        let shape = self.shape(&stored);
+        let value = line.get("value").ok_or(RowError::NoValue)?;
         // An edited value takes precedence over the exact bytes.
         let exact = line["exact"].as_str().and_then(unhex).filter(|bytes| shown(&shape, bytes) == *value);
         let bytes = exact.map_or_else(|| written(&shape, value), Ok).map_err(RowError::Value)?;
-        let (key, row) = (self.parse_key(&line["key"])?, Row { shape: stored, value: bytes.into() });
+        let key = self.parse_key(&line["key"])?;
+        let row = Row { shape: stored, value: bytes.into() };
         TableRoot::default().insert(key.clone(), row.clone())?;
         Ok((key, row))
     }

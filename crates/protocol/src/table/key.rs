@@ -62,7 +62,8 @@ impl Key {
     /// Decodes the key. Returns `None` if [`Self::new`] cannot have produced its bytes.
     #[must_use]
     pub fn parts(&self) -> Option<Vec<KeyPart>> {
-        let (mut rest, mut parts) = (&self.0[..], Vec::new());
+        let mut rest = &self.0[..];
+        let mut parts = Vec::new();
         while let Some(tag) = rest.split_off_first() {
             parts.push(match *tag {
                 BYTES => KeyPart::Bytes(read_escaped(&mut rest)?),

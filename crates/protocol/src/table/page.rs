@@ -78,7 +78,8 @@ impl Page {
                 (&children[0].first, StoredPage::Branch(entries.collect()))
             }
         };
-        let (bytes, (height, rows)) = (encode(&(FORMAT, stored)), self.height_and_rows());
+        let bytes = encode(&(FORMAT, stored));
+        let (height, rows) = self.height_and_rows();
         (
             Child { first: first.clone(), pointer: PagePointer { slot, hash: hash(table, &bytes), height, rows } },
             bytes.into(),

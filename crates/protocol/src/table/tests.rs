@@ -17,7 +17,8 @@ fn leaf() -> Page {
 }
 
 fn root() -> TableRoot {
-    let (mut root, top) = (TableRoot::default(), Some(leaf().seal(TABLE, Slot::first(4)).0.pointer));
+    let mut root = TableRoot::default();
+    let top = Some(leaf().seal(TABLE, Slot::first(4)).0.pointer);
     root.tree =
         Some(Tree { id: TABLE, top, next_page: 5, dead: vec![3], shapes: [(RowShape::new(&[2]).hash(), 2)].into() });
     root.insert(mixed_key(), row(2, b"x")).unwrap();
@@ -108,7 +109,8 @@ fn a_truncated_or_newer_root_is_refused() {
 
 #[test]
 fn a_row_that_is_too_large_changes_nothing() {
-    let (mut table, long) = (root(), Key::new(&[KeyPart::Text("k".repeat(TABLE_KEY_BYTES_MAX))]));
+    let mut table = root();
+    let long = Key::new(&[KeyPart::Text("k".repeat(TABLE_KEY_BYTES_MAX))]);
     let error = table.insert(2.into(), row(2, &vec![0; TABLE_ROW_BYTES_MAX + 1])).unwrap_err();
     assert!(error.to_string().starts_with("the row 2 has 65537 bytes, but the limit is 65536"), "{error}");
     assert_eq!(table.insert(long.clone(), row(2, b"")), Err(TooLarge::Key(long.size())));
@@ -119,8 +121,8 @@ fn a_row_that_is_too_large_changes_nothing() {
 
 #[test]
 fn pages_and_actors_have_different_names() {
-    let (name, text) =
-        (PageName { owner: "a/1-2.3", table: TABLE, slot: Slot::first(12).other() }, "\x01a/1-2.3\x017-1/12.1");
+    let name = PageName { owner: "a/1-2.3", table: TABLE, slot: Slot::first(12).other() };
+    let text = "\x01a/1-2.3\x017-1/12.1";
     assert_eq!((&*name.to_string(), PageName::parse(text)), (text, Some(name)));
     assert!(check_name(text).is_err());
     assert_eq!(["a/7-1/12.1", "\x01a\x017-1/12.2", "\x01a\x017-1/012.1", "\x01a"].map(PageName::parse), [None; 4]);

@@ -36,7 +36,8 @@ struct Additions<'a> {
 /// Adds the entry, unless it would be empty.
 pub(super) fn store(record: &mut WorkflowRecord) {
     let WorkflowRecord { deleting_since, merged_until, ref outbox, .. } = *record;
-    let (times, mut previous) = (outbox.values().map(|delivery| delivery.made_at), 0);
+    let times = outbox.values().map(|delivery| delivery.made_at);
+    let mut previous = 0;
     let counts = outbox.iter().map(|(id, delivery)| (*id, delivery.unfinished_attempts));
     let unfinished_attempts = Vec::from_iter(counts.filter(|(_, count)| *count > 0));
     let failed_hooks = Vec::from_iter(outbox.iter().filter(|(_, of)| of.has_hook_failed).map(|(id, _)| *id));
@@ -73,7 +74,8 @@ pub(super) fn restore(mut record: WorkflowRecord) -> WorkflowRecord {
     for id in additions.failed_hooks {
         record.outbox.entry(id).and_modify(|delivery| delivery.has_hook_failed = true);
     }
-    (record.deleting_since, record.merged_until) = (additions.deleting_since, additions.merged_until);
+    record.deleting_since = additions.deleting_since;
+    record.merged_until = additions.merged_until;
     record.rejected = additions.rejected.into_owned();
     record.cancelled_deletion = additions.cancelled_deletion;
     record.report_at = additions.report_at;

@@ -39,15 +39,20 @@ impl DeliveryBatch {
         let heading = encode(&(name, type_id, value.fingerprint, is_to_durable, to));
         append_difference(&mut self.bytes, &self.heading, &heading);
         append_difference(&mut self.bytes, &self.body.0, &value.bytes.0);
-        (self.heading, self.body, self.count) = (heading, value.bytes.clone(), self.count + 1);
+        self.heading = heading;
+        self.body = value.bytes.clone();
+        self.count += 1;
     }
 
     /// Returns the deliveries of a batch, or `None` if it is malformed.
     #[must_use]
     pub fn decode(mut bytes: &[u8]) -> Option<Vec<Delivery>> {
-        let (mut deliveries, mut heading, mut body) = (Vec::new(), StateBytes::default(), StateBytes::default());
+        let mut deliveries = Vec::new();
+        let mut heading = StateBytes::default();
+        let mut body = StateBytes::default();
         while !bytes.is_empty() && (deliveries.len() as u64) < Self::COUNT_MAX {
-            (heading, body) = (take_difference(&mut bytes, heading)?, take_difference(&mut bytes, body)?);
+            heading = take_difference(&mut bytes, heading)?;
+            body = take_difference(&mut bytes, body)?;
             let (name, type_id, fingerprint, is_to_durable, to) = decode(&heading.0).ok()?;
             let message = StoredMessage { name, type_id, value: StoredValue { fingerprint, bytes: body.clone() } };
             deliveries.push(Delivery::new(to, is_to_durable, message, 0));
@@ -80,10 +85,12 @@ mod tests {
     use proptest::{collection::vec, prelude::*};
 
     fn stored(entries: impl IntoIterator<Item = (String, Vec<u8>)>) -> Vec<u8> {
-        let (mut batch, mut all) = (DeliveryBatch::default(), Vec::new());
+        let mut batch = DeliveryBatch::default();
+        let mut all = Vec::new();
         for (to, body) in entries {
             let value = StoredValue { fingerprint: 4, bytes: body.into() };
-            let (to, message) = (Address::named(to, true), StoredMessage { name: "m".into(), type_id: 3, value });
+            let to = Address::named(to, true);
+            let message = StoredMessage { name: "m".into(), type_id: 3, value };
             assert!(!batch.is_full());
             batch.push(&to, true, &message);
             all.push(Delivery::new(to, true, message, 0));

@@ -102,7 +102,9 @@ mod tests {
 
     #[test]
     fn the_table_keeps_its_pages_but_is_not_one_of_the_fields() {
-        let (mut state, mut root, id) = (Vec::new(), TableRoot::default(), TableId { epoch: 1, number: 2 });
+        let mut state = Vec::new();
+        let mut root = TableRoot::default();
+        let id = TableId { epoch: 1, number: 2 };
         root.tree = Some(Tree::new(id));
         begin_state(&mut state);
         append_overflow(&mut state, &root);

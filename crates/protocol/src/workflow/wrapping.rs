@@ -50,7 +50,8 @@ pub(super) fn unwrap(mut record: WorkflowRecord) -> Result<WorkflowRecord, Decod
     }
     for reminder in record.reminders.values_mut().filter(|reminder| &*reminder.message.name == CRON) {
         let (message, cron): (StoredMessage, Arc<CronSchedule>) = decode_known(&reminder.message.value.bytes.0)?;
-        (reminder.message, reminder.cron) = (message, Some(cron));
+        reminder.message = message;
+        reminder.cron = Some(cron);
     }
     Ok(record)
 }

@@ -108,7 +108,8 @@ impl Node {
             Self::parse(part, &within, places)
         };
         let (nodes, types): (Vec<_>, Vec<_>) = parts.iter().enumerate().map(parse_part).collect::<PyResult<_>>()?;
-        let (nodes, objects) = (&mut nodes.into_iter(), &mut objects.into_iter());
+        let nodes = &mut nodes.into_iter();
+        let objects = &mut objects.into_iter();
         let names: Vec<_> =
             labels.iter().map(|label| PyString::intern(description.py(), &label.name).unbind()).collect();
         let mut ty = runtime_type(&kind, types, labels)?;
@@ -198,7 +199,8 @@ fn step(kind: &str, labels: &[Label], part: usize) -> Option<Step> {
 }
 
 fn runtime_type(kind: &str, parts: Vec<Type>, labels: Vec<Label>) -> PyResult<Type> {
-    let (parts, mut labels) = (&mut parts.into_iter(), labels.into_iter());
+    let parts = &mut parts.into_iter();
+    let mut labels = labels.into_iter();
     let field = |(label, ty): (Label, Type)| Field {
         name: label.name.leak(),
         former_names: leak_all(label.was),

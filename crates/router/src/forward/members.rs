@@ -66,7 +66,8 @@ impl Router {
     }
 
     fn wait_for_members(&mut self, troupe: Direct, came_back: bool, frame: BytesMut) {
-        let (name, starts) = (troupe_name(troupe), false);
+        let name = troupe_name(troupe);
+        let starts = false;
         let turn = if came_back { HoldTurn::First } else { HoldTurn::Last };
         match self.holds.push(&name, (frame, Direct::NONE), (turn, starts), self.now) {
             Ok(HoldOutcome::Ask) => self.events.push(RouterEvent::TroupeMissed { troupe }),

@@ -190,7 +190,8 @@ impl Router {
     ) -> (Arc<Pace>, Arc<Notify>) {
         blocks.iter().for_each(|block| self.table.lease(*block, id));
         let (pace, not_reading) = <(Arc<Pace>, Arc<Notify>)>::default();
-        let (blocks, kept) = (blocks.len(), (pace.clone(), not_reading.clone()));
+        let blocks = blocks.len();
+        let kept = (pace.clone(), not_reading.clone());
         let taken = (0, self.now);
         self.processes
             .insert(id, LocalProcess { outbox, withheld: None, name, warned: false, blocks, pace, not_reading, taken });
@@ -221,7 +222,8 @@ impl Router {
         while let Some(frame) = self.next_behind_runs(FrameOrigin::Process(from), &mut frames) {
             let (header, _) = Header::read(&frame).map_err(|error| error.to_string())?;
             if header.kind == Kind::Control {
-                let (bytes, body) = (frame.len(), body_of(frame)?);
+                let bytes = frame.len();
+                let body = body_of(frame)?;
                 if !self.pass_save(from, &body) {
                     let waits = self.processes.get(&from).map(|process| process.pace.one_more(bytes));
                     self.events.push(RouterEvent::Control { process: from, body, waits });
@@ -417,7 +419,8 @@ impl Router {
             if header.has(flags::FENCE) {
                 self.follow(&header, (Direct::NONE, HoldTurn::Last), known.place);
             }
-            (header.to, header.to_epoch) = (known.place, known.epoch);
+            header.to = known.place;
+            header.to_epoch = known.epoch;
             frame::set_to(&mut frame, known.place, known.epoch);
             if let FrameOrigin::Process(process) = origin {
                 self.tell_where(process, &name.as_str().into(), known);

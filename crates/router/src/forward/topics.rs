@@ -19,7 +19,8 @@ impl Router {
         let Some(topic) = frame::extensions_of(&frame).to_name().filter(|_| is_valid) else {
             return self.metrics.refused.add(1);
         };
-        let (has_room, mut dropped) = (!self.budget.is_spent(), 0);
+        let has_room = !self.budget.is_spent();
+        let mut dropped = 0;
         for process in self.topics.processes(topic).filter_map(|id| self.processes.get(&id)) {
             let fits = has_room && process.outbox.queued() < PUBLICATIONS_QUEUED_BYTES;
             dropped += u64::from(!fits || process.outbox.try_push_bytes(Class::Normal, &frame).is_err());

@@ -33,7 +33,8 @@ impl Router {
             return;
         }
         if !header.has(flags::FENCE) {
-            let (troupe, reason) = (frame::extensions_of(&bytes).troupe(), frame::extensions_of(&bytes).reason());
+            let troupe = frame::extensions_of(&bytes).troupe();
+            let reason = frame::extensions_of(&bytes).reason();
             if troupe.is_some() && reason == Some(Reason::Moved) {
                 self.troupes.came_back_from_any((header.to, header.flow), header.sequence);
             }

@@ -89,7 +89,8 @@ fn at(node: NodeId, block: u64, number: u64) -> Direct {
 impl World {
     /// Creates a router with two workers, which lease blocks 2 and 3.
     fn new() -> Self {
-        let (peers, events) = (Arc::new(Sent::default()), Arc::new(Queue::default()));
+        let peers = Arc::new(Sent::default());
+        let events = Arc::new(Queue::default());
         let metrics = Arc::new(RouterMetrics::default());
         let mut router = Router::new(at(ME, 0, 0), peers.clone(), Sender::new(&events), metrics.clone());
         let outboxes: Vec<_> = [(W1, 2), (W2, 3)]
@@ -160,7 +161,8 @@ async fn a_forged_sender_is_refused() {
 async fn frames_from_a_named_actor_are_refused_after_the_lease_expires() {
     let mut world = World::new();
     world.router.names_until = Some(Time::ZERO + Duration::from_secs(2));
-    let (named, nameless) = (at(ME, 2, 1), at(ME, 2, 2));
+    let named = at(ME, 2, 1);
+    let nameless = at(ME, 2, 2);
     let of = |from, epoch, kind| {
         let message = message(kind, from, at(ME, 3, 9), None);
         message.with_header(Header { from_epoch: epoch, ..message.header })
@@ -414,7 +416,8 @@ async fn tells_from_clients_and_returned_messages_are_counted() {
 #[tokio::test]
 async fn a_returned_ask_fails_only_at_its_asker() {
     let mut world = World::new();
-    let (asker, target) = (at(ME, 2, 1), at(FAR, 5, 1));
+    let asker = at(ME, 2, 1);
+    let target = at(FAR, 5, 1);
     let ask = message(Kind::Ask, asker, target, None);
     world.take(W1, &ask);
     let forwarder = at(ME, 2, 2);
@@ -439,7 +442,8 @@ async fn a_returned_ask_fails_only_at_its_asker() {
 
 #[tokio::test]
 async fn a_message_by_name_to_an_actor_of_the_senders_process_waits_for_the_controller() {
-    let (mut world, known) = (World::new(), NamePlace { place: at(ME, 2, 7), epoch: 3 });
+    let mut world = World::new();
+    let known = NamePlace { place: at(ME, 2, 7), epoch: 3 };
     world.router.resolved(&"n".into(), known);
     world.take(W1, &message(Kind::Tell, at(ME, 2, 1), Direct::NONE, Some("n")));
     assert!(world.router.held_bytes() > 0);

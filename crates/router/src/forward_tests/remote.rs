@@ -10,7 +10,9 @@ fn frame(kind: Kind, from: Direct, name: &str) -> BytesMut {
 
 #[tokio::test]
 async fn no_kind_of_frame_takes_a_remote_clients_pickle_to_another_process() {
-    let (mut world, own, forged) = (World::new(), at(ME, 2, 1), at(ME, 3, 1));
+    let mut world = World::new();
+    let own = at(ME, 2, 1);
+    let forged = at(ME, 3, 1);
     let ordinary = frame(Kind::Tell, own, "shop.Add");
     for kind in [Kind::Tell, Kind::Ask, Kind::Reply, Kind::Returned, Kind::Publish] {
         let mut frames =

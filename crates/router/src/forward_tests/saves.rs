@@ -10,7 +10,8 @@ use odeon_protocol::{
 
 #[test]
 fn only_a_small_save_by_the_running_holder_bypasses_the_controller() {
-    let (mut world, passed) = (World::new(), Arc::new(Queue::default()));
+    let mut world = World::new();
+    let passed = Arc::new(Queue::default());
     let sink = passed.clone();
     world.router.saves = Some(Box::new(move |save| sink.push(save)));
     world.router.resolved(&"here".into(), NamePlace { place: at(ME, 2, 1), epoch: 5 });
@@ -25,7 +26,8 @@ fn only_a_small_save_by_the_running_holder_bypasses_the_controller() {
         (W1, "here", 5, LARGE_FRAME_BYTES, false),
     ];
     for (worker, name, epoch, bytes, bypasses) in cases {
-        let (id, state) = (SaveId { epoch, number: 1 }, Some(vec![0; bytes].into()));
+        let id = SaveId { epoch, number: 1 };
+        let state = Some(vec![0; bytes].into());
         let save = Box::new(StateSave { name: name.into(), id, type_name: "t".into(), at: 0, state });
         let body = encode(&ToAgent::SaveState { request: 9, save });
         world.take(worker, &Frame::new(Header::new(Kind::Control), &[], &body));

@@ -22,7 +22,8 @@ fn for_name(kind: Kind, from: Direct) -> Frame {
 
 /// Creates a router in which the name belongs to a troupe of the other agent, with the given member.
 fn with_far_troupe(member: Direct) -> (World, Direct) {
-    let (mut world, troupe) = (World::new(), at(FAR, Serial::TROUPES, 1));
+    let mut world = World::new();
+    let troupe = at(FAR, Serial::TROUPES, 1);
     world.router.resolved(&"n".into(), NamePlace { place: troupe, epoch: 3 });
     world.router.troupe(troupe, &[member, troupe], false);
     (world, troupe)
@@ -78,7 +79,8 @@ async fn members_receive_messages_while_their_keeper_is_unreachable() {
 
 #[tokio::test]
 async fn members_on_a_hosts_new_incarnation_receive_messages() {
-    let (mut world, troupe) = (World::new(), at(ME, Serial::TROUPES, 1));
+    let mut world = World::new();
+    let troupe = at(ME, Serial::TROUPES, 1);
     world.router.resolved(&"n".into(), NamePlace { place: troupe, epoch: 3 });
     world.router.troupes.set_reachable(FAR, false);
     world.router.host_dead(FAR, Boot(10), &Why::not_run(Reason::HostLost, "dead"));
@@ -105,7 +107,9 @@ async fn messages_held_for_a_removed_troupe_wait_for_the_names_next_holder() {
 #[tokio::test]
 async fn a_lost_members_messages_are_reported_and_undelivered_ones_go_to_another_member() {
     let mut world = World::new();
-    let (troupe, here, there) = (at(ME, 1, 1), at(ME, 3, 7), at(FAR, 3, 7));
+    let troupe = at(ME, 1, 1);
+    let here = at(ME, 3, 7);
+    let there = at(FAR, 3, 7);
     world.router.troupe(troupe, &[here], false);
     (0..3).for_each(|sequence| world.take(W1, &to_troupe(sequence, troupe)));
     // The first message was handled, and the third never left this agent.
@@ -123,7 +127,8 @@ async fn a_lost_members_messages_are_reported_and_undelivered_ones_go_to_another
 #[tokio::test]
 async fn a_lost_members_messages_are_reported_only_once_its_host_is_reachable_or_dead() {
     let mut world = World::new();
-    let (troupe, there) = (at(ME, 1, 1), at(FAR, 3, 7));
+    let troupe = at(ME, 1, 1);
+    let there = at(FAR, 3, 7);
     world.router.troupe(troupe, &[there], false);
     (0..3).for_each(|sequence| world.take(W1, &to_troupe(sequence, troupe)));
     // The other agent has received the messages, but becomes unreachable before it gets the fence.
@@ -144,7 +149,8 @@ async fn a_lost_members_messages_are_reported_only_once_its_host_is_reachable_or
 #[tokio::test]
 async fn a_lost_remote_members_agent_returns_messages_before_the_loss_is_reported() {
     let mut world = World::new();
-    let (troupe, there) = (at(ME, 1, 1), at(FAR, 3, 7));
+    let troupe = at(ME, 1, 1);
+    let there = at(FAR, 3, 7);
     world.router.troupe(troupe, &[there], false);
     (0..2).for_each(|sequence| world.take(W1, &to_troupe(sequence, troupe)));
     world.router.blocks_lost(FAR, Boot(10), vec![3]);
@@ -174,7 +180,8 @@ fn ask_of_troupe(sequence: u32, troupe: Direct) -> Frame {
 #[tokio::test]
 async fn an_ask_lost_with_a_member_is_settled_for_its_sender_even_after_its_timeout() {
     let mut world = World::new();
-    let (troupe, there) = (at(ME, 1, 1), at(FAR, 3, 7));
+    let troupe = at(ME, 1, 1);
+    let there = at(FAR, 3, 7);
     world.router.troupe(troupe, &[there], false);
     world.take(W1, &ask_of_troupe(0, troupe));
     world.peers.frames.lock().clear();
@@ -188,7 +195,9 @@ async fn an_ask_lost_with_a_member_is_settled_for_its_sender_even_after_its_time
 #[tokio::test]
 async fn a_forwarded_ask_lost_with_a_member_is_also_settled_for_its_sender() {
     let mut world = World::new();
-    let (troupe, there, asker) = (at(ME, 1, 1), at(FAR, 3, 7), at(ME, 3, 1));
+    let troupe = at(ME, 1, 1);
+    let there = at(FAR, 3, 7);
+    let asker = at(ME, 3, 1);
     world.router.troupe(troupe, &[there], false);
     let ask = Frame::new(ask_of_troupe(4, troupe).header, &[Extension::ReplyTo { to: asker, correlation: 9 }], b"");
     world.take(W1, &ask);
@@ -203,7 +212,9 @@ async fn a_forwarded_ask_lost_with_a_member_is_also_settled_for_its_sender() {
 #[tokio::test]
 async fn a_returned_message_does_not_count_towards_a_members_load() {
     let mut world = World::new();
-    let (troupe, one, another) = (at(ME, 1, 1), at(ME, 3, 7), at(ME, 3, 8));
+    let troupe = at(ME, 1, 1);
+    let one = at(ME, 3, 7);
+    let another = at(ME, 3, 8);
     world.router.troupe(troupe, &[one, another], false);
     let why = Why::not_run(Reason::Failed, "its handler failed");
     for sequence in 0..4 {
@@ -240,7 +251,8 @@ async fn a_fence_for_a_troupes_name_is_returned_immediately() {
 #[tokio::test]
 async fn a_lost_members_messages_are_reported_although_the_flows_first_was_written_off() {
     let mut world = World::new();
-    let (troupe, there) = (at(ME, 1, 1), at(FAR, 3, 7));
+    let troupe = at(ME, 1, 1);
+    let there = at(FAR, 3, 7);
     world.router.troupe(troupe, &[there], false);
     let first = to_troupe(0, troupe).bytes().clone();
     let why = Why::not_run(Reason::Unreachable, "cut off");
@@ -257,7 +269,9 @@ async fn a_lost_members_messages_are_reported_although_the_flows_first_was_writt
 #[tokio::test]
 async fn a_members_load_is_its_number_of_unsettled_messages() {
     let mut world = World::new();
-    let (troupe, one, another) = (at(ME, 1, 1), at(ME, 3, 7), at(ME, 3, 8));
+    let troupe = at(ME, 1, 1);
+    let one = at(ME, 3, 7);
+    let another = at(ME, 3, 8);
     world.router.troupe(troupe, &[one, another], false);
     let in_hand = |world: &World| [one, another].map(|member| world.router.troupes.in_hand(member));
     // This ask comes from a client without flows, and gets a reply.
@@ -283,7 +297,9 @@ async fn a_members_load_is_its_number_of_unsettled_messages() {
 #[tokio::test]
 async fn a_returned_forwarded_ask_closes_no_other_ask() {
     let mut world = World::new();
-    let (asker, forwarder, of) = (at(ME, 3, 1), at(ME, 2, 1), at(FAR, 3, 7));
+    let asker = at(ME, 3, 1);
+    let forwarder = at(ME, 2, 1);
+    let of = at(FAR, 3, 7);
     let own = message(Kind::Ask, forwarder, of, None);
     world.take(W1, &own);
     world.peers.frames.lock().clear();

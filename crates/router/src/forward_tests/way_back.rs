@@ -102,7 +102,9 @@ impl World {
 async fn a_move_keeps_a_flow_complete_and_in_order_in_every_interleaving() {
     const STEPS: u32 = 7;
     for schedule in 0..3_u32.pow(STEPS) {
-        let (mut world, mut sent, mut bounced) = (World::new(), 0, 0);
+        let mut world = World::new();
+        let mut sent = 0;
+        let mut bounced = 0;
         for step in (0..STEPS).map(|step| schedule / 3_u32.pow(step) % 3) {
             if step == 0 {
                 world.take(W1, &to_old_address(sent));
@@ -205,7 +207,8 @@ async fn a_names_new_address_replaces_the_previous_one_which_is_reported() {
 #[tokio::test]
 async fn an_unsent_message_is_returned_once_a_later_one_has_gone_elsewhere() {
     let mut world = World::new();
-    let (name, former): (Arc<str>, _) = ("n".into(), at(FAR, 3, 9));
+    let name: Arc<str> = "n".into();
+    let former = at(FAR, 3, 9);
     let tell = |flow, sequence, to| {
         let tell = message(Kind::Tell, at(ME, 2, 1), to, Some("n"));
         tell.with_header(Header { flow, sequence, ..tell.header })
@@ -310,7 +313,9 @@ async fn a_message_is_rerouted_a_limited_number_of_times() {
 
 #[tokio::test]
 async fn messages_for_a_sealed_process_follow_those_that_it_returns() {
-    let (mut world, old, new) = (World::new(), at(ME, 3, 1), at(FAR, 2, 1));
+    let mut world = World::new();
+    let old = at(ME, 3, 1);
+    let new = at(FAR, 2, 1);
     let tells = [0, 1, 2, 3].map(|sequence| {
         let tell = message(Kind::Tell, at(ME, 2, 1), old, Some("n"));
         tell.with_header(Header { flow: 1, sequence, ..tell.header })

@@ -77,7 +77,8 @@ impl<'a> Batch<'a> {
         let position = match last.or_else(|| self.positions.get(name).copied()) {
             Some(position) => position,
             None => {
-                let (before, name) = (self.committed.head(name)?, Arc::<str>::from(name));
+                let before = self.committed.head(name)?;
+                let name = Arc::<str>::from(name);
                 self.positions.insert(name.clone(), self.names.len());
                 self.names.push((name, Touched { before, change: None }));
                 self.names.len() - 1

@@ -27,7 +27,8 @@ pub(super) struct DueWriter<'a> {
 
 impl<'a> DueWriter<'a> {
     pub(super) fn open(transaction: &'a WriteTransaction) -> Outcome<Self> {
-        let (by_time, by_name) = (transaction.open_table(BY_TIME)?, transaction.open_table(BY_NAME)?);
+        let by_time = transaction.open_table(BY_TIME)?;
+        let by_name = transaction.open_table(BY_NAME)?;
         Ok(Self { is_unused: by_name.is_empty()?, by_time, by_name })
     }
 
@@ -133,8 +134,10 @@ pub(super) mod tests {
     #[test]
     fn the_index_follows_the_states_through_checkpoints_promises_and_crashes() {
         for seed in 0..20 {
-            let (mut random, medium) = (StdRng::seed_from_u64(seed), Medium::Simulated(SimulatedDisk::default()));
-            let (mut engine, mut model) = (Engine::open(&medium, ConventionId(7)).unwrap(), BTreeMap::new());
+            let mut random = StdRng::seed_from_u64(seed);
+            let medium = Medium::Simulated(SimulatedDisk::default());
+            let mut engine = Engine::open(&medium, ConventionId(7)).unwrap();
+            let mut model = BTreeMap::new();
             let names = if seed == 0 { 4000 } else { 12 };
             for number in 1..=if seed == 0 { 4 } else { 30 } {
                 let mut save = |_| {

@@ -118,7 +118,8 @@ impl StateFile {
     ) -> Outcome {
         let transaction = self.begin()?;
         {
-            let (mut heads, mut states) = (transaction.open_table(HEADS)?, transaction.open_table(STATES)?);
+            let mut heads = transaction.open_table(HEADS)?;
+            let mut states = transaction.open_table(STATES)?;
             let mut index = DueWriter::open(&transaction)?;
             for (name, entry @ Entry { head, large }) in entries {
                 entry.due().map(|due| index.set(name, due)).transpose()?;
@@ -144,7 +145,8 @@ impl StateFile {
     /// Returns the contents as of the last checkpoint.
     pub(super) fn read(&self) -> Outcome<FileContents> {
         let transaction = self.0.begin_read()?;
-        let (heads, states) = (transaction.open_table(HEADS)?, transaction.open_table(STATES)?);
+        let heads = transaction.open_table(HEADS)?;
+        let states = transaction.open_table(STATES)?;
         Ok(FileContents { heads, states, due: DueReader::open(&transaction)? })
     }
 
@@ -157,7 +159,8 @@ impl StateFile {
 
 /// Builds the heads of a file of format 2. Large states stay where they are, so this needs little space.
 fn migrate(transaction: &WriteTransaction) -> Outcome {
-    let (mut heads, mut states) = (transaction.open_table(HEADS)?, transaction.open_table(STATES)?);
+    let mut heads = transaction.open_table(HEADS)?;
+    let mut states = transaction.open_table(STATES)?;
     for row in states.iter()? {
         let (name, stored) = row?;
         let (id, at, type_name, state): StoredSave = postcard::from_bytes(stored.value())?;
@@ -184,7 +187,8 @@ fn migrate(transaction: &WriteTransaction) -> Outcome {
 
 /// An older replica can have states with reminders, because newer hosts of its cluster have saved them.
 fn build_due_index(transaction: &WriteTransaction) -> Outcome {
-    let (heads, states) = (transaction.open_table(HEADS)?, transaction.open_table(STATES)?);
+    let heads = transaction.open_table(HEADS)?;
+    let states = transaction.open_table(STATES)?;
     let mut index = DueWriter::open(transaction)?;
     for row in heads.iter()? {
         let (name, head) = row?;

@@ -77,7 +77,9 @@ impl Snapshot {
 
     /// Drops the frozen layer, which the file now contains.
     pub(super) fn thaw(&mut self, base: FileContents) {
-        (self.frozen, self.due[1], self.base) = (None, Arc::default(), Some(Arc::new(base)));
+        self.frozen = None;
+        self.due[1] = Arc::default();
+        self.base = Some(Arc::new(base));
     }
 
     pub(super) fn apply(&mut self, entries: impl IntoIterator<Item = (Arc<str>, Entry)>) {
@@ -210,7 +212,8 @@ impl Snapshot {
 
     /// Returns the next records, including tombstones and promises. A list leaves the states out.
     pub(crate) fn page(&self, after: Option<&str>, is_list: bool) -> Outcome<StatePage> {
-        let (mut page, mut bytes) = (Vec::new(), 0);
+        let mut page = Vec::new();
+        let mut bytes = 0;
         self.scan(after, |name, head| {
             let state = if is_list { None } else { self.state(name, head)? };
             bytes += RECORD_BYTES + name.len() + state.as_ref().map_or(0, |state| state.0.len());

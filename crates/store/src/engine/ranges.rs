@@ -14,13 +14,18 @@ const RECORDS_MAX: usize = 2048;
 impl Snapshot {
     /// Divides the next names into ranges. The result is empty if there is no name after `after`.
     pub(crate) fn range_digests(&self, after: Option<&str>) -> Outcome<Vec<RangeDigest>> {
-        let (mut ranges, mut last, mut digest, mut count) = (Vec::new(), String::new(), 0_u64, 0);
+        let mut ranges = Vec::new();
+        let mut last = String::new();
+        let mut digest = 0_u64;
+        let mut count = 0;
         self.scan_records(after, |name, record| {
-            (digest, count) = (digest.wrapping_add(record.digest(name)), count + 1);
+            digest = digest.wrapping_add(record.digest(name));
+            count += 1;
             name.clone_into(&mut last);
             if count == RANGE_NAMES {
                 ranges.push(RangeDigest { last: name.into(), digest });
-                (digest, count) = (0, 0);
+                digest = 0;
+                count = 0;
             }
             if ranges.len() == RANGES_MAX { ControlFlow::Break(()) } else { ControlFlow::Continue(()) }
         })?;
@@ -55,12 +60,14 @@ impl Snapshot {
 
     /// Returns `None` if the range has more names than the other replica can have had in it.
     fn digest_of_range(&self, after: Option<&str>, last: &str) -> Outcome<Option<u64>> {
-        let (mut digest, mut count) = (0_u64, 0);
+        let mut digest = 0_u64;
+        let mut count = 0;
         self.scan_records(after, |name, record| {
             if name > last || count > RANGE_NAMES {
                 return ControlFlow::Break(());
             }
-            (digest, count) = (digest.wrapping_add(record.digest(name)), count + 1);
+            digest = digest.wrapping_add(record.digest(name));
+            count += 1;
             ControlFlow::Continue(())
         })?;
         Ok((count <= RANGE_NAMES).then_some(digest))
@@ -107,7 +114,8 @@ mod tests {
 
     /// Returns the records that `own` learns from `source`, in the way that a merge does.
     fn listed(own: &Engine, source: &Engine) -> Records {
-        let (mut listed, mut after) = (Records::new(), None::<Arc<str>>);
+        let mut listed = Records::new();
+        let mut after = None::<Arc<str>>;
         loop {
             let ranges = own.snapshot().range_digests(after.as_deref()).unwrap();
             if ranges.is_empty() {
@@ -123,7 +131,8 @@ mod tests {
 
     #[test]
     fn one_difference_among_many_states_lists_one_range() {
-        let (mut own, mut source) = (create(), create());
+        let mut own = create();
+        let mut source = create();
         [&mut own, &mut source].into_iter().for_each(|engine| save(engine, 0..10_000, 1));
         own.flush().unwrap();
         source.commit(|batch| batch.promise("t/9", 1)).unwrap();
@@ -135,7 +144,8 @@ mod tests {
 
     #[test]
     fn a_range_that_does_not_fit_into_one_reply_is_continued() {
-        let (mut own, mut source) = (create(), create());
+        let mut own = create();
+        let mut source = create();
         save(&mut own, [0, 999], 1);
         save(&mut source, 0..3 * RECORDS_MAX as u32, 2);
         assert_eq!(listed(&own, &source), records(&source, None));
@@ -144,7 +154,8 @@ mod tests {
     #[test]
     fn every_record_that_differs_is_listed_wherever_it_is_stored() {
         for seed in 0..40 {
-            let (mut random, mut engines) = (StdRng::seed_from_u64(seed), [create(), create()]);
+            let mut random = StdRng::seed_from_u64(seed);
+            let mut engines = [create(), create()];
             for number in 1..=12 {
                 let count = if number < 3 { 600 } else { random.random_range(0..6) };
                 let keys: Vec<u32> = (0..count).map(|_| random.random_range(0..1000)).collect();
@@ -162,7 +173,8 @@ mod tests {
                 }
             }
             let [own, source] = &engines;
-            let (has, listed) = (records(own, None), listed(own, source));
+            let has = records(own, None);
+            let listed = listed(own, source);
             for (name, record) in records(source, None) {
                 assert!(has.get(&name) == Some(&record) || listed.get(&name) == Some(&record), "seed {seed}: {name}");
             }

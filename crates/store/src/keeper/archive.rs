@@ -60,7 +60,8 @@ impl StateKeeper {
 
     /// Returns the last saves of the first [`ARCHIVED_LISTED_MAX`] archived actors, without their states.
     pub async fn archived(&self) -> Result<Vec<StateSave>, Refusal> {
-        let (mut archived, mut after) = (Vec::new(), None);
+        let mut archived = Vec::new();
+        let mut after = None;
         while archived.len() < ARCHIVED_LISTED_MAX {
             let (saves, next) = self.archived_page(after).await?;
             archived.extend(saves);
@@ -95,7 +96,8 @@ impl StateKeeper {
     }
 
     async fn archive_surplus(&self, dormant_max: usize, metrics: &StoreMetrics) {
-        let (mut after, mut archived_in_pass) = (None::<Arc<str>>, 0);
+        let mut after = None::<Arc<str>>;
+        let mut archived_in_pass = 0;
         loop {
             let surplus = self.convention.directory(Directory::dormant_count).saturating_sub(dormant_max);
             let leads = || self.convention.voters_if_leading().is_some();

@@ -142,14 +142,16 @@ impl ClientDriver {
             ClientAction::Reply { reply, outcome } => self.reply(reply, outcome),
             ClientAction::Ask { copy, turn, number, requests } => self.send(copy, (turn, number), requests),
             ClientAction::Missed { copy, count } => {
-                let (convention, hint) = (convention.clone(), PeerRequest::Replica(ReplicaRequest::Missed(count)));
+                let convention = convention.clone();
+                let hint = PeerRequest::Replica(ReplicaRequest::Missed(count));
                 self.main_runtime.spawn(boxed(async move {
                     // If the hint is lost, the periodic comparison finds the missed saves.
                     drop(convention.call(copy, hint, HINT_TIMEOUT).await);
                 }));
             }
             ClientAction::Want => {
-                let (want, events) = (Command::KeepStates { number: 0, on: Vec::new() }, self.keeper.asked.clone());
+                let want = Command::KeepStates { number: 0, on: Vec::new() };
+                let events = self.keeper.asked.clone();
                 convention.submit(want, move |outcome| {
                     if let Err(ProposeError::Denied(denied)) = outcome {
                         events.push(ClientMessage::Event(ClientEvent::Refused { why: denied.to_string() }));
@@ -160,7 +162,8 @@ impl ClientDriver {
     }
 
     fn send(&self, copy: NodeId, (turn, number): (u64, u64), requests: Vec<StateRequest>) {
-        let (backend, events) = (self.keeper.backend.clone(), self.keeper.asked.clone());
+        let backend = self.keeper.backend.clone();
+        let events = self.keeper.asked.clone();
         let is_light = matches!(backend, StateBackend::Replicas(_)) && are_small_saves(&requests);
         if is_light && copy == self.keeper.convention.me() {
             return self.send_here((turn, number), requests);
@@ -179,8 +182,9 @@ impl ClientDriver {
 
     /// Passes a batch directly to this host's replica, instead of through the server for other hosts' requests.
     fn send_here(&self, (turn, number): (u64, u64), requests: Vec<StateRequest>) {
-        let (copy, replica, events) =
-            (self.keeper.convention.me(), self.keeper.replica.clone(), self.keeper.asked.clone());
+        let copy = self.keeper.convention.me();
+        let replica = self.keeper.replica.clone();
+        let events = self.keeper.asked.clone();
         tokio::spawn(boxed(async move {
             let late = |_| CallError::Unanswered { node: copy, why: "the request timed out".into() }.to_string();
             let answer = timeout(REPLICA_TIMEOUT, replica.answer(number, requests)).await.map_err(late);

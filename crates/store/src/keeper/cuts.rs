@@ -25,7 +25,9 @@ pub struct OpenCuts(Arc<Mutex<BTreeMap<u64, mpsc::Sender<Read>>>>);
 impl OpenCuts {
     /// Keeps a cut until it is closed, its client is gone or it is no longer read. Returns its id.
     pub fn open(&self, mut cut: StateCut, client_gone: CancellationToken) -> Result<u64, Refusal> {
-        let (mut open, id, (sender, mut reads)) = (self.0.lock(), random(), mpsc::channel::<Read>(1));
+        let mut open = self.0.lock();
+        let id = random();
+        let (sender, mut reads) = mpsc::channel::<Read>(1);
         open.retain(|_, sender| !sender.is_closed());
         if !cut.is_consistent() {
             return Err(Refusal::new(Reason::NoQuorum, "no quorum of the state replicas is reachable"));
@@ -53,7 +55,8 @@ impl OpenCuts {
     pub(super) async fn read(&self, id: u64, names: Vec<Arc<str>>) -> PageReply {
         let expired =
             || Refusal::new(Reason::Deadline, format!("the export was not read for {EXPIRES:?}. Run it again"));
-        let (sender, (reply, read)) = (self.0.lock().get(&id).cloned().ok_or_else(expired)?, oneshot::channel());
+        let sender = self.0.lock().get(&id).cloned().ok_or_else(expired)?;
+        let (reply, read) = oneshot::channel();
         sender.send((names, reply)).await.map_err(|_| expired())?;
         read.await.map_err(|_| expired())?
     }

@@ -54,7 +54,9 @@ impl StateKeeper {
             );
             Refusal { reason: Reason::NoQuorum, text }
         };
-        let (mut was_clear, mut changed, mut last) = (Instant::now(), Instant::now(), String::new());
+        let mut was_clear = Instant::now();
+        let mut changed = Instant::now();
+        let mut last = String::new();
         loop {
             let is_member = convention.directory(|directory| directory.hosts().any(|host| host.node == node));
             let is_retiring = !is_member || convention.directory(|directory| directory.is_retiring(node));
@@ -78,7 +80,8 @@ impl StateKeeper {
             let text = describe(convention, &view, &health);
             if text != last {
                 progress.set(text.clone());
-                (changed, last) = (Instant::now(), text);
+                changed = Instant::now();
+                last = text;
             } else if changed.elapsed() >= STALLED_AFTER {
                 return if view.has(node) {
                     Err(refuse(&format!("the move is stalled ({last}). Run `odeon doctor`")))
@@ -139,7 +142,8 @@ fn describe(convention: &ConventionHandle, view: &ReplicaView, health: &StoreHea
     let filling: Vec<_> = filling
         .map(|(replica, report)| {
             // Only the size grows while the pages of tables are copied.
-            let (host, megabytes) = (convention.host_name(replica.node), report.bytes / 1_000_000);
+            let host = convention.host_name(replica.node);
+            let megabytes = report.bytes / 1_000_000;
             format!("{host} has {} of {total} states ({megabytes} MB)", report.states)
         })
         .collect();

@@ -68,7 +68,8 @@ async fn table_that_lacks(
 impl StateKeeper {
     /// Returns the tables that are known to lack a page or their state.
     pub fn table_problems(&self) -> Vec<Problem> {
-        let (pages, orphans) = (self.losses.pages.lock(), self.losses.orphans.lock());
+        let pages = self.losses.pages.lock();
+        let orphans = self.losses.orphans.lock();
         let damaged = pages.iter().filter_map(|((owner, _), (_, name))| Some(host::lost_rows(owner, name.as_ref()?)));
         damaged.chain(orphans.iter().map(|owner| host::orphaned_pages(owner))).collect()
     }

@@ -89,14 +89,17 @@ impl StateKeeper {
             stopped: CancellationToken::new(),
         };
         keeper.start_client(router.clone(), metrics.clone());
-        let (convention, stopped) = (convention.clone(), keeper.stopped.clone());
+        let convention = convention.clone();
+        let stopped = keeper.stopped.clone();
         tokio::spawn(boxed(async move { _ = stopped.run_until_cancelled(leader::run(&convention)).await }));
         sweeper::start(keeper.clone());
         Ok(keeper)
     }
 
     fn start_client(&self, router: RouterHandle, metrics: Arc<StoreMetrics>) {
-        let (asked, view, main_runtime) = (self.asked.clone(), StoreView::of(self), runtime::Handle::current());
+        let asked = self.asked.clone();
+        let view = StoreView::of(self);
+        let main_runtime = runtime::Handle::current();
         router.pass_saves_to(Box::new(move |save| asked.push(ClientMessage::Save(save))));
         let client =
             ClientDriver { keeper: self.clone(), router: router.clone(), metrics, main_runtime, view: view.clone() };
@@ -166,7 +169,8 @@ impl StateKeeper {
 
     /// Returns once this host's replica, if it is to have one, is complete and has caught up.
     pub async fn ready(&self) {
-        let (began, me) = (Instant::now(), self.convention.me());
+        let began = Instant::now();
+        let me = self.convention.me();
         let expects_replica = || {
             let is_voter = self.convention.voters().contains(&me);
             self.convention.directory(|directory| {

@@ -13,14 +13,16 @@ use std::sync::Arc;
 impl StateKeeper {
     /// Returns the pages and the bytes of a stored state, if it has tables.
     pub fn pages_of<'a>(&self, save: &'a StateSave) -> Option<(Pages, &'a [u8])> {
-        let (state, keeper) = (save.state.as_ref().filter(|state| has_tables(&state.0))?, self.clone());
+        let state = save.state.as_ref().filter(|state| has_tables(&state.0))?;
+        let keeper = self.clone();
         let send = Box::new(move |request| boxed(keeper.clone().answer_pages(request, None)));
         Some((Pages { owner: save.name.clone(), type_name: save.type_name.clone(), send }, &state.0))
     }
 
     /// Answers a request. It reads the latest saves, or those of an open cut.
     pub async fn answer_pages(self, request: PageRequest, cut: Option<u64>) -> PageReply {
-        let (names, owner) = (request.names(), request.owner);
+        let names = request.names();
+        let owner = request.owner;
         if names.len() > TABLE_PAGES_PER_REQUEST {
             return Err(Refusal::new(Reason::TooBig, format!("a request has at most {TABLE_PAGES_PER_REQUEST} pages")));
         }
@@ -51,7 +53,9 @@ impl StateKeeper {
         pointers: &[PagePointer],
         names: Vec<Arc<str>>,
     ) -> PageReply {
-        let (mut local, mut pages, mut asked) = (self.read_local(&names).await.into_iter(), Vec::new(), Vec::new());
+        let mut local = self.read_local(&names).await.into_iter();
+        let mut pages = Vec::new();
+        let mut asked = Vec::new();
         for (pointer, name) in pointers.iter().zip(names) {
             let page = local.next().and_then(|save| save?.state).filter(|page| pointer.matches(table, page));
             if page.is_none() {

@@ -43,7 +43,9 @@ impl StateKeeper {
         let start =
             after.map_err(|why| failed(Reason::Decode, &why.to_string()))?.map_or(Bound::Unbounded, Bound::Excluded);
         let mut walk = TableWalk::new(&pages, table, KeyRange::new((start, Bound::Unbounded)));
-        let (limit, mut items, mut bytes) = (limit.unwrap_or(ROWS_DEFAULT).clamp(1, ROWS_MAX), Vec::new(), 0);
+        let limit = limit.unwrap_or(ROWS_DEFAULT).clamp(1, ROWS_MAX);
+        let mut items = Vec::new();
+        let mut bytes = 0;
         while items.len() <= limit && bytes < STATE_PAGE_BYTES {
             let rows = match walk.next_rows().await.map_err(Refusal::from) {
                 Ok(rows) if rows.is_empty() => return Ok(Page::whole(items)),

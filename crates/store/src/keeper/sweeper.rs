@@ -48,7 +48,8 @@ impl Sweeper {
     /// Looks at each table once. It lists all pages only of those that it deletes.
     async fn pass(&self) -> Result<(), Refusal> {
         self.0.losses.check(&self.0).await?;
-        let (mut after, mut orphans) = (None, BTreeSet::new());
+        let mut after = None;
+        let mut orphans = BTreeSet::new();
         while self.is_in_charge() {
             self.0.check_backend()?;
             let (listed, next) = self.0.backend.page(after, false).await?;

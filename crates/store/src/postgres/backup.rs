@@ -124,7 +124,8 @@ async fn claim(url: &PostgresUrl, convention: &str, database: &StateDatabase) ->
     }
     session.execute("DELETE FROM odeon_states").await?;
     let identify = "UPDATE odeon_store SET convention = $1, id = $2, mark = $3, adopted = false";
-    let (id, mark) = (database.id.cast_signed(), database.mark.cast_signed());
+    let id = database.id.cast_signed();
+    let mark = database.mark.cast_signed();
     session.query(identify, &[(&convention, Type::TEXT), (&id, Type::INT8), (&mark, Type::INT8)]).await?;
     Ok(Some(session))
 }

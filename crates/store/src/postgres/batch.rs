@@ -63,7 +63,8 @@ pub(super) async fn answer(
         requests.iter().map(|request| refuse_unstorable(request, database.due.exists())).collect();
     let storable: Vec<usize> = (0..requests.len()).filter(|index| replies[*index].is_none()).collect();
     let mut batch = Batch { database, session, budget: STATE_REQUEST_BYTES };
-    let (mut groups, deadline) = (vec![&storable[..]], Instant::now() + STATEMENT_LIMIT);
+    let mut groups = vec![&storable[..]];
+    let deadline = Instant::now() + STATEMENT_LIMIT;
     while let Some(group) = groups.pop() {
         let asked: Vec<&StateRequest> = group.iter().map(|index| &requests[*index]).collect();
         let answered = match batch.run(&asked).await {
@@ -147,7 +148,9 @@ impl Batch<'_> {
         if requests.is_empty() {
             return Ok(stored);
         }
-        let (mut places, mut names, mut wanted) = (BTreeMap::new(), Vec::new(), Vec::new());
+        let mut places = BTreeMap::new();
+        let mut names = Vec::new();
+        let mut wanted = Vec::new();
         for request in requests {
             let place = *places.entry(request.name()).or_insert(names.len());
             if place == names.len() {
@@ -164,7 +167,8 @@ impl Batch<'_> {
             .read_and_end(READ, &[(&names, Type::TEXT_ARRAY), (&wanted, Type::BOOL_ARRAY), (&budget, Type::INT8)])
             .await?;
         for row in rows {
-            let (save, is_complete) = (tables::save_of(&row)?, row.try_get::<_, bool>(7)?);
+            let save = tables::save_of(&row)?;
+            let is_complete = row.try_get::<_, bool>(7)?;
             self.budget = self.budget.saturating_sub(save.state.as_ref().map_or(0, |state| state.0.len()));
             let name = save.name.clone();
             stored.insert(name, Stored { promised: tables::number(&row, 6)?, save: is_complete.then_some(save) });

@@ -44,11 +44,14 @@ pub(super) async fn run(database: Arc<Database>, metrics: Arc<StoreMetrics>) {
 }
 
 async fn scan(database: &Database) -> Outcome<BTreeMap<Arc<str>, KeptStates>> {
-    let (mut totals, mut after) = (BTreeMap::<Arc<str>, KeptStates>::new(), String::new());
+    let mut totals = BTreeMap::<Arc<str>, KeptStates>::new();
+    let mut after = String::new();
     loop {
         let turn = database.turn().await?;
         let outcome = step(database, &turn.session, &after).await;
-        let (first, mut scanned, mut has_tombstones) = (after.clone(), 0, false);
+        let first = after.clone();
+        let mut scanned = 0;
+        let mut has_tombstones = false;
         for row in turn.finish(outcome)? {
             let total = totals.entry(row.try_get::<_, &str>(0)?.into()).or_default();
             total.count += number(&row, 1)?;

@@ -109,7 +109,8 @@ impl Connector {
         let socket = address.open(&settings.socket).await?;
         let mode = self.mode(address);
         let read_files = {
-            let (settings, server) = (settings.clone(), server.clone());
+            let settings = settings.clone();
+            let server = server.clone();
             move || {
                 let tls = (encryption != Encryption::Disable).then(|| settings.tls.client_config(&server.host, mode));
                 (settings.login(&server), tls)

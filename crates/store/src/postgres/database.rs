@@ -187,7 +187,8 @@ impl Database {
         self.begin(session, Isolation::ReadCommitted).await?;
         let raise = "UPDATE odeon_store SET mark = mark + 1 RETURNING id, mark";
         for raised in session.write_and_commit(raise, &[]).await? {
-            let (id, mark) = (tables::number(&raised, 0)?, tables::number(&raised, 1)?);
+            let id = tables::number(&raised, 0)?;
+            let mark = tables::number(&raised, 1)?;
             let row = StoreRow { convention: self.convention_id.clone(), id, mark, adopted: false };
             self.convention.submit(self.command(&row), drop);
         }

@@ -81,7 +81,8 @@ pub(super) async fn add_if_missing(session: &Session) -> Result<(), PostgresFaul
 pub(super) async fn page(session: &Session, after: Option<&DueEntry>, until: UnixMillis) -> Outcome<Vec<DueEntry>> {
     let signed = |time: UnixMillis| i64::try_from(time).unwrap_or(i64::MAX);
     let (due, name) = after.map_or((-1, ""), |(due, name)| (signed(*due), &**name));
-    let (until, most) = (signed(until), DUE_PAGE_ENTRIES as i64);
+    let until = signed(until);
+    let most = DUE_PAGE_ENTRIES as i64;
     let rows = session
         .query(PAGE, &[(&due, Type::INT8), (&name, Type::TEXT), (&until, Type::INT8), (&most, Type::INT8)])
         .await?;

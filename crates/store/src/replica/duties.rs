@@ -74,7 +74,8 @@ pub(super) async fn run(replica: &Replica) {
 }
 
 async fn follow_directory(replica: &Replica) {
-    let (convention, me) = (&replica.convention, replica.convention.me());
+    let convention = &replica.convention;
+    let me = replica.convention.me();
     let mut changes = convention.changes();
     loop {
         changes.borrow_and_update();
@@ -125,7 +126,8 @@ async fn propose(replica: &Replica, command: Command) -> Result<(), ReplicaError
 }
 
 async fn perform_duties(replica: &Replica) {
-    let (mut views, mut next_busy_compare) = (replica.view.subscribe(), Time::ZERO);
+    let mut views = replica.view.subscribe();
+    let mut next_busy_compare = Time::ZERO;
     let mut backoff = Backoff::new(RETRY_DELAY, RETRY_DELAY_MAX / 2);
     loop {
         until_member(replica).await;
@@ -168,7 +170,8 @@ async fn perform_duty(
     view: &ReplicaView,
     next_busy_compare: &mut Time,
 ) -> Result<Duration, ReplicaError> {
-    let (me, (duty, target)) = (replica.convention.me(), replica.writer.run(LocalReplica::duty).await?);
+    let me = replica.convention.me();
+    let (duty, target) = replica.writer.run(LocalReplica::duty).await?;
     if target.number != view.copies.number {
         return Err(ReplicaError::SetChanged);
     }
@@ -257,7 +260,8 @@ async fn catch_up(
     next_busy_compare: &mut Time,
 ) -> Result<(), ReplicaError> {
     let gaps = replica.catch_up.lock().gaps(replica.writer.summary().failed_writes);
-    let (own, began) = (replica.report(), now());
+    let own = replica.report();
+    let began = now();
     let is_planted = planted::is(Fault::NoCatchUp);
     if own.behind > 0 {
         let count = if is_planted { 0 } else { sources_needed(view.copies.now.len()) - 1 };

@@ -133,7 +133,8 @@ impl LocalReplica {
 
     /// Takes a view of a directory that lists this boot. From now on, requests under earlier numbers are refused.
     pub(super) fn follow(&mut self, view: ReplicaView) -> Result<(), ReplicaError> {
-        (self.view, self.is_current) = (view, false);
+        self.view = view;
+        self.is_current = false;
         self.prepare().map(drop)
     }
 
@@ -183,13 +184,16 @@ impl LocalReplica {
 
     fn try_answer(&mut self, batches: &[Requests], fault: Option<&str>) -> Result<Vec<StateAnswers>, ReplicaError> {
         let (mark, opening) = self.prepare()?;
-        let (number, serves) = (self.view.copies.number, mark.serves(&self.view, self.me, opening));
-        let (is_whole, awaits_import) = (mark.counts(&self.view, self.me), self.view.record.awaits_import);
+        let number = self.view.copies.number;
+        let serves = mark.serves(&self.view, self.me, opening);
+        let is_whole = mark.counts(&self.view, self.me);
+        let awaits_import = self.view.record.awaits_import;
         let answer = |batch: &mut Batch<'_>, asked: &Requests| {
             if !serves || asked.number != number {
                 return Ok(StateAnswers::Elsewhere { number });
             }
-            let (mut replies, mut bytes) = (Vec::with_capacity(asked.requests.len()), 0);
+            let mut replies = Vec::with_capacity(asked.requests.len());
+            let mut bytes = 0;
             for request in &asked.requests {
                 let refusal = match request {
                     StateRequest::Save(StateSave { state: None, id, .. }) if id.number > 0 => None,
@@ -322,7 +326,8 @@ impl LocalReplica {
         if let Some(fault) = self.fault.as_ref().filter(|fault| now() < fault.retry_at) {
             return Err(fault.why.clone());
         }
-        let (medium, convention) = (self.medium.clone(), self.convention);
+        let medium = self.medium.clone();
+        let convention = self.convention;
         let open = || guarded(|| Engine::open(&medium, convention));
         let opened = match open() {
             Err(EngineError::OtherConvention(other)) => {
@@ -336,7 +341,10 @@ impl LocalReplica {
             tracing::error!("this host's state replica has lost data, because {loss}. {}", self.remedy());
         }
         *self.metrics.states.lock() = engine.totals().by_type.clone();
-        (self.fault, self.is_current, self.opening, self.openings) = (None, false, None, self.openings + 1);
+        self.fault = None;
+        self.is_current = false;
+        self.opening = None;
+        self.openings += 1;
         self.purge = None;
         Ok(self.engine.insert(engine).mark())
     }
@@ -426,7 +434,8 @@ impl LocalReplica {
         if let Some(fault) = self.fault.as_mut().filter(|fault| fault.awaits_space)
             && !self.medium.free_bytes().is_some_and(reserve::is_full)
         {
-            (fault.retry_at, fault.awaits_space) = (now(), false);
+            fault.retry_at = now();
+            fault.awaits_space = false;
         }
         if self.fault.is_none() && now() >= self.next_file_check {
             self.next_file_check = now() + FILE_CHECK_INTERVAL;
@@ -467,7 +476,8 @@ impl LocalReplica {
         let mut report =
             ReplicaReport { fault: self.fault.as_ref().map(|fault| fault.why.to_string()), ..ReplicaReport::default() };
         if let Some(engine) = &self.engine {
-            let (mark, totals) = (engine.mark(), engine.totals());
+            let mark = engine.mark();
+            let totals = engine.totals();
             let serves =
                 self.is_current && self.opening.is_some_and(|opening| mark.serves(&self.view, self.me, opening));
             let saves_continue = self.fault.is_none() && engine.checkpoint_fault().is_some() && engine.log_has_room();

@@ -46,7 +46,8 @@ pub(super) async fn merge_remains(replica: &Replica, source: NodeId) -> Result<(
 
 async fn copy_newer(replica: &Replica, source: NodeId, target: MergeTarget) -> Result<u64, MergeError> {
     let purged_before = replica.view.borrow().record.generation.purged_before;
-    let (mut after, mut fetched) = (None, 0);
+    let mut after = None;
+    let mut fetched = 0;
     loop {
         let Differences { records: page, last } = next_differences(replica, source, target.number, after).await?;
         if last.is_none() {
@@ -94,7 +95,8 @@ async fn call(replica: &Replica, source: NodeId, request: PeerRequest) -> Result
 fn merge_heads(batch: &mut Batch<'_>, page: &StatePage, purged_before: u64) -> Result<Wanted, EngineError> {
     let mut wanted = Wanted::new();
     for (name, theirs) in page {
-        let (own, other) = (batch.record(name)?, CopyRecord::from(theirs));
+        let own = batch.record(name)?;
+        let other = CopyRecord::from(theirs);
         if other.promised > own.promised.max(own.saved.epoch).max(other.saved.epoch) {
             batch.promise(name, other.promised)?;
         }

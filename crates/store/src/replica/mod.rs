@@ -165,7 +165,8 @@ impl Replica {
 
     /// Describes the replica without waiting for its disk.
     pub(super) fn report(&self) -> ReplicaReport {
-        let (summary, catch_up) = (self.writer.summary(), self.catch_up.lock());
+        let summary = self.writer.summary();
+        let catch_up = self.catch_up.lock();
         let stalled = self.writer.busy_for().filter(|time| *time >= STALLED_AFTER);
         let stalled = stalled.map(|time| format!("the disk has been busy for {} s", time.as_secs()));
         let number = summary.report.number;

@@ -83,7 +83,8 @@ impl Writer {
     }
 
     pub(super) async fn answer(&self, number: u64, requests: Vec<StateRequest>) -> StateAnswers {
-        let (count, (reply, answers)) = (requests.len(), oneshot::channel());
+        let count = requests.len();
+        let (reply, answers) = oneshot::channel();
         let why = self.send(Work::Answer(Requests { number, requests }, reply)).err().unwrap_or(ReplicaError::Stopping);
         let failed = || vec![StateReply::Failed(why.to_string()); count];
         answers.await.unwrap_or_else(|_| StateAnswers::Replies { is_whole: false, replies: failed() })
@@ -201,7 +202,9 @@ impl Worker {
 
     /// Returns whether the replica is still open.
     fn work(&mut self, works: Vec<Work>) -> bool {
-        let (mut batches, mut replies, mut bytes) = (Vec::new(), Vec::new(), 0);
+        let mut batches = Vec::new();
+        let mut replies = Vec::new();
+        let mut bytes = 0;
         self.publish(true);
         for work in works {
             if bytes >= COMMIT_BYTES || !matches!(work, Work::Answer(..)) {

@@ -85,7 +85,8 @@ impl SimulatedDisk {
                     place.copy_from_slice(sector);
                 }
             };
-            let (unsynced, forgotten) = (mem::take(unsynced), mem::take(forgotten));
+            let unsynced = mem::take(unsynced);
+            let forgotten = mem::take(forgotten);
             forgotten.iter().chain(&unsynced).rev().for_each(|write| put(write.offset, &write.before));
             unsynced.iter().filter(|_| !lost()).for_each(|write| put(write.offset, &write.after));
         }
@@ -154,7 +155,8 @@ impl StorageBackend for SimulatedDisk {
     }
 
     fn read(&self, offset: u64, out: &mut [u8]) -> Result<(), BackendError> {
-        let (device, offset) = (self.device.lock(), offset as usize);
+        let device = self.device.lock();
+        let offset = offset as usize;
         let bytes = device.files.get(&self.name).map_or(&[][..], |file| &file.bytes);
         out.copy_from_slice(bytes.get(offset..offset + out.len()).ok_or_else(outside)?);
         Ok(())
@@ -189,14 +191,17 @@ impl StorageBackend for SimulatedDisk {
     fn write(&self, offset: u64, mut data: &[u8]) -> Result<(), BackendError> {
         let mut device = self.device.lock();
         device.begin_write()?;
-        let (SimulatedFile { bytes, unsynced, .. }, mut offset) = (device.file(&self.name), offset as usize);
+        let SimulatedFile { bytes, unsynced, .. } = device.file(&self.name);
+        let mut offset = offset as usize;
         let mut place = bytes.get_mut(offset..offset + data.len()).ok_or_else(outside)?;
         while !data.is_empty() {
             let length = data.len().min(SECTOR_BYTES - offset % SECTOR_BYTES);
             let (sector, rest) = place.split_at_mut(length);
             unsynced.push(SectorWrite { offset, before: sector.to_vec(), after: data[..length].to_vec() });
             sector.copy_from_slice(&data[..length]);
-            (place, data, offset) = (rest, &data[length..], offset + length);
+            place = rest;
+            data = &data[length..];
+            offset += length;
         }
         Ok(())
     }

@@ -35,7 +35,8 @@ impl AwayHost {
                 let longer = |(from, until): &(Time, Time), other: Time| until.since(*from) > now.since(other);
                 let late = self.last.filter(|last| self.led <= LOG_DELAY && longer(last, from));
                 if late.is_none() {
-                    (self.last, self.led) = (Some((from, now)), Duration::ZERO);
+                    self.last = Some((from, now));
+                    self.led = Duration::ZERO;
                 }
             }
             _ => {}

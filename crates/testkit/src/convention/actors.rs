@@ -211,7 +211,8 @@ impl User {
                 stage::saw(StageEvent::Born(child.address().to_string()));
             }
         }
-        let (bearer, by) = (ctx.named::<Holder>(attempt.key.to_string()), self.number);
+        let bearer = ctx.named::<Holder>(attempt.key.to_string());
+        let by = self.number;
         for _ in 0..attempt.tells {
             tells(&bearer, (by, attempt.key, None)).await;
         }

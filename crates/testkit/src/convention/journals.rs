@@ -87,7 +87,8 @@ pub(super) const fn is_rejected(id: u64, is_direct: bool) -> bool {
 
 pub(super) async fn order(system: System, key: u64, order: Order) {
     stage::saw(StageEvent::Journal(key, JournalEvent::Asked));
-    let (id, journal) = (order.id, system.recipient(Address::named(name_of(key), true)));
+    let id = order.id;
+    let journal = system.recipient(Address::named(name_of(key), true));
     if journal.ask(order).idempotency_key(id).await.is_ok() {
         stage::saw(StageEvent::Journal(key, JournalEvent::Accepted(id)));
     }
@@ -196,7 +197,8 @@ macro_rules! journal {
             }
 
             fn task_failed(&mut self, failed: TaskFailed, ctx: &mut Context<Self>) {
-                let (id, task) = (failed.key.parse().unwrap_or(0), fnv1a(&failed.id));
+                let id = failed.key.parse().unwrap_or(0);
+                let task = fnv1a(&failed.id);
                 add(&mut self.entries, Entry::TaskEnded { id, task, has_failed: true }, ctx);
             }
 

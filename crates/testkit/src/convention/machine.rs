@@ -148,7 +148,8 @@ impl SimulatedHost {
 
     /// Erases the host's disks.
     pub(super) fn wipe(&mut self) {
-        (self.disk, self.states) = (SimulatedDisk::default(), SimulatedDisk::default());
+        self.disk = SimulatedDisk::default();
+        self.states = SimulatedDisk::default();
         self.wiped += 1;
         // A host that has never started has no data directory.
         let _ = std::fs::remove_dir_all(&self.data);
@@ -168,7 +169,9 @@ impl SimulatedHost {
         let seed = [now.as_nanos(), self.number].map(u64::to_le_bytes).concat();
         let runtime = seeded(&seed).enable_time().start_paused(true).build().expect("a runtime");
         let mut config = AgentConfig::new(self.name(), &self.data);
-        (config.listen, config.bootstrap, config.http) = (Bind::asked(self.address), bootstrap, None);
+        config.listen = Bind::asked(self.address);
+        config.bootstrap = bootstrap;
+        config.http = None;
         config.advertise = Some(self.address.to_string());
         config.workers = vec![WorkerCommand { path: "sim".into(), args: Vec::new() }];
         // The hosts differ, so that every run has actors in all tiers.
@@ -196,7 +199,8 @@ impl SimulatedHost {
 
     /// Makes this thread read the host's clocks, which advance while its agent runs.
     fn use_running_clocks(&self, (origin, began): (Instant, Time)) {
-        let (suspended, booted_at) = (self.suspended, self.booted_at);
+        let suspended = self.suspended;
+        let booted_at = self.booted_at;
         set_clocks(Some(Box::new(move || {
             let monotonic = began + Instant::now().duration_since(origin);
             let boot = monotonic + suspended;
@@ -236,7 +240,8 @@ impl SimulatedHost {
         let Some(process) = &self.process else { return };
         let _host = tracing::info_span!("host", number = self.number).entered();
         self.use_running_clocks(process.origin);
-        let (began, until) = (process.origin.0, self.monotonic.since(process.origin.1));
+        let began = process.origin.0;
+        let until = self.monotonic.since(process.origin.1);
         process.runtime.block_on(async move {
             // After a freeze, all overdue timers fire at once.
             let late = until.saturating_sub(began.elapsed());
@@ -249,7 +254,9 @@ impl SimulatedHost {
 
     /// Makes this thread read the host's clocks, which are fixed while its workers run.
     fn use_fixed_clocks(&self) {
-        let (monotonic, suspended, booted_at) = (self.monotonic, self.suspended, self.booted_at);
+        let monotonic = self.monotonic;
+        let suspended = self.suspended;
+        let booted_at = self.booted_at;
         set_clocks(Some(Box::new(move || {
             let boot = monotonic + suspended;
             Clocks { boot, monotonic, wall: booted_at + boot.since(Time::ZERO) }
@@ -262,7 +269,8 @@ impl SimulatedHost {
         let _host = tracing::info_span!("host", number = self.number).entered();
         self.use_fixed_clocks();
         let _runtime = process.runtime.enter();
-        let (number, stand) = (self.number, self.workers_frozen);
+        let number = self.number;
+        let stand = self.workers_frozen;
         self.programs.lock().retain_mut(|program| {
             stage::set_turn((number, program.pid));
             if !self.frozen {
@@ -408,7 +416,9 @@ impl SimulatedHost {
             drop(programs);
             drop(process);
         }
-        (self.frozen, self.workers_frozen, self.stops) = (false, false, false);
+        self.frozen = false;
+        self.workers_frozen = false;
+        self.stops = false;
     }
 }
 

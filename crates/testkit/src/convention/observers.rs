@@ -92,12 +92,14 @@ impl Observer {
     }
 
     fn terminated(&mut self, Terminated { actor, cause, .. }: Terminated) {
-        let (is_host_lost, is_failure) = (cause == ExitCause::HostLost, matches!(cause, ExitCause::WatchFailed(_)));
+        let is_host_lost = cause == ExitCause::HostLost;
+        let is_failure = matches!(cause, ExitCause::WatchFailed(_));
         saw(LiveEvent::Terminated { observer: self.number, target: actor, is_host_lost, is_failure });
     }
 
     fn publish(&mut self, _: Publish, ctx: &mut Context<Self>) {
-        let (publisher, number) = (self.number, self.published);
+        let publisher = self.number;
+        let number = self.published;
         if ctx.topic(TOPIC).publish(News { publisher, number }).is_ok() {
             self.published += 1;
             saw(LiveEvent::Published { publisher, number });

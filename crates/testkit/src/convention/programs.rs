@@ -92,7 +92,9 @@ pub(super) fn spawn(programs: &Programs, deploys: bool) -> SpawnSimulated {
                 worker.register::<StrictJournal>().register::<LazyJournal>().register::<Courier>().register::<Relay>();
         }
         let (socket, theirs) = Socket::memory();
-        let (kill, (ended, end), pid) = (CancellationToken::new(), watch::channel(None), stage::number() as u32);
+        let kill = CancellationToken::new();
+        let (ended, end) = watch::channel(None);
+        let pid = stage::number() as u32;
         let killed = kill.clone();
         tokio::spawn(boxed(join(programs.clone(), theirs, (worker, command.args.clone()), (pid, kill.clone(), ended))));
         SimulatedProcess { pid, socket, kill: killed, ended: end }
@@ -115,7 +117,8 @@ async fn join(
     };
     // If the process was refused, the agent sees it exit.
     let Ok(process) = joined.map(Arc::new) else { return };
-    let (pipe, users) = (Arc::<ProgramPipe>::default(), Arc::<Mutex<Vec<_>>>::default());
+    let pipe = Arc::<ProgramPipe>::default();
+    let users = Arc::<Mutex<Vec<_>>>::default();
     let (reader, writer) = socket.split().expect("two halves");
     let mut tasks = JoinSet::new();
     tasks.spawn(boxed(read(reader, pipe.clone())));
@@ -123,7 +126,8 @@ async fn join(
     if args.is_empty() {
         tasks.spawn(boxed(create_users(process.clone(), users.clone())));
     }
-    let (stopping, told) = (process.clone(), pipe.clone());
+    let stopping = process.clone();
+    let told = pipe.clone();
     tasks.spawn(boxed(async move {
         stopping.stop_when_told().await;
         told.stopped.store(true, Ordering::Relaxed);
@@ -237,7 +241,8 @@ impl WorkerProgram {
 
     /// Gives an attempt to a user. It returns false if the user is not available.
     pub(super) fn attempt(&self, user: u64, attempt: Attempt) -> bool {
-        let (users, number) = (self.users.lock(), attempt.number);
+        let users = self.users.lock();
+        let number = attempt.number;
         let user = users.get(user as usize % USERS);
         let is_told = user.is_some_and(|user| user.try_tell(attempt).is_ok());
         if is_told {

@@ -212,14 +212,16 @@ impl ConventionWorld {
                 machine.stand(STEP, suspended);
                 continue;
             }
-            let (waiting, network) = (std::mem::take(&mut self.waiting[index]), &self.paths.network);
+            let waiting = std::mem::take(&mut self.waiting[index]);
+            let network = &self.paths.network;
             machine.within(|_| waiting.into_iter().for_each(|packet| network.deliver(packet)));
             self.checks.agent_runs(machine.number);
             machine.run(STEP);
             self.paths.send(self.now, &mut self.random);
         }
         self.time_out_connections();
-        let (now, away) = (self.now, &self.away);
+        let now = self.now;
+        let away = &self.away;
         let absence = |host: usize| away[host].lasts(now);
         self.checks.check(&Scene { now, machines: &self.machines, absence: &absence })?;
         // This follows the checks, because a leader's last reply may be in flight, and only its own view shows what it
@@ -280,7 +282,8 @@ impl ConventionWorld {
         for index in 0..self.machines.len() {
             let machine = &self.machines[index];
             let Some(how) = machine.process.as_ref().and_then(|process| process.agent.ended()) else { continue };
-            let (was_asked, is_leaving) = (machine.stops, machine.is_leaving);
+            let was_asked = machine.stops;
+            let is_leaving = machine.is_leaving;
             self.kill(index);
             self.tell(format!("h{} has ended: {how:?}", index + 1));
             if is_leaving && matches!(how, Ok(()) | Err(AgentEnd::NotMember)) {
@@ -301,7 +304,8 @@ impl ConventionWorld {
             return;
         }
         let machine = &self.machines[self.random.below(self.machines.len() as u64) as usize];
-        let (key, user) = (self.random.below(NAMES), self.random.number());
+        let key = self.random.below(NAMES);
+        let user = self.random.number();
         let tells = self.random.below(3);
         let born_on = self.random.chance(10).then(|| 1 + self.random.below(self.machines.len() as u64));
         let born_on = born_on.map(|number| format!("h{number}"));

@@ -92,9 +92,11 @@ impl CrowdAgent {
     /// Returns how often it has suspected another host, and how often it has learned that it was marked as down, since
     /// the last call.
     pub(super) fn news(&mut self) -> (u64, u64) {
-        let (suspicions, found_down) = (self.gossip.suspicions(), self.gossip.found_down());
+        let suspicions = self.gossip.suspicions();
+        let found_down = self.gossip.found_down();
         let news = (suspicions - self.suspicions, found_down - self.found_down);
-        (self.suspicions, self.found_down) = (suspicions, found_down);
+        self.suspicions = suspicions;
+        self.found_down = found_down;
         news
     }
 

@@ -112,7 +112,8 @@ impl Crowd {
 
     /// Waits until all hosts know each other.
     pub fn all_know(&mut self) -> Option<CrowdDelays> {
-        let (since, mut up) = (self.world.now, None);
+        let since = self.world.now;
+        let mut up = None;
         while self.world.now.since(since) < PATIENCE {
             self.world.run(Duration::from_millis(500));
             let waited = self.world.now.since(since);
@@ -150,7 +151,8 @@ impl Crowd {
     pub fn churn(&mut self, percent: u32, span: Duration) -> u64 {
         let hosts = u32::try_from(self.world.agents.len()).unwrap_or(u32::MAX);
         let pause = Duration::from_secs(6000) / (hosts * percent).max(1);
-        let (until, mut count) = (self.world.now + span, 0);
+        let until = self.world.now + span;
+        let mut count = 0;
         while self.world.now < until {
             self.change();
             count += 1;
@@ -238,7 +240,8 @@ impl Crowd {
         let settled = |since: Time| now.since(since) > KNOWN;
         let healthy = |agent: &&CrowdAgent| agent.loss == 0 && settled(agent.since);
         let dead: Vec<&KilledHost> = self.away.iter().filter(|away| settled(away.since)).collect();
-        let (mut seen_down, mut not_found) = (0, 0);
+        let mut seen_down = 0;
+        let mut not_found = 0;
         for agent in self.world.agents.values().filter(healthy) {
             let states = agent.gossip.states();
             let down = states.iter().filter(|(_, state)| **state == Liveness::Down);

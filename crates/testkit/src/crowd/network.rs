@@ -57,7 +57,8 @@ impl CrowdWorld {
 
     fn is_lost(&mut self, from: NodeId, to: NodeId) -> bool {
         let loss = |node| self.agents.get(&node).map_or(0, |agent| agent.loss);
-        let (one, other) = (loss(from), loss(to));
+        let one = loss(from);
+        let other = loss(to);
         self.random.chance(one) || self.random.chance(other)
     }
 
@@ -73,7 +74,9 @@ impl CrowdWorld {
     /// Runs an agent's anti-entropy tasks, once per second.
     pub(super) fn second(&mut self, node: NodeId) {
         let Some(agent) = self.agents.get_mut(&node) else { return };
-        let (announced, boot, peers) = (agent.work(), agent.boot, agent.connected(self.now));
+        let announced = agent.work();
+        let boot = agent.boot;
+        let peers = agent.connected(self.now);
         if announced {
             self.at(self.now + GATHER, node, CrowdEvent::Announce);
         }

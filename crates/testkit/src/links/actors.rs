@@ -86,7 +86,9 @@ impl Source {
             stage.log.next(flow)
         });
         if go.ask_every > 0 && number.is_multiple_of(go.ask_every) {
-            let (from, to, filler) = (go.from, go.to, go.filler(number));
+            let from = go.from;
+            let to = go.to;
+            let filler = go.filler(number);
             let patience = Duration::from_secs(3600);
             let failed = if filler.is_empty() {
                 go.receiver.ask(Question { from, to, number, filler }).timeout(patience).await.err()
@@ -106,7 +108,9 @@ impl Source {
     }
 
     fn returned(&mut self, mut back: Returned) {
-        let (count, reason, may_have_run) = (back.count(), back.reason(), back.may_have_run());
+        let count = back.count();
+        let reason = back.reason();
+        let may_have_run = back.may_have_run();
         let to = back.to().to_string();
         let message = back.take::<Next>();
         stage::with(|stage| match message {

@@ -95,7 +95,8 @@ impl AgentPipe {
     /// Breaks the connection. Some of the data in flight still arrives late.
     pub(super) fn break_off(&mut self, now: Time, random: &mut Random) {
         let Some(connection) = self.connection.take() else { return };
-        (self.down_since, self.tell_at) = (now, [now; 2]);
+        self.down_since = now;
+        self.tell_at = [now; 2];
         self.dial_at = now + Duration::from_millis(random.below(300));
         for (to, items) in connection.under_way.into_iter().enumerate() {
             let keep = random.below(items.len() as u64 + 1) as usize;

@@ -157,7 +157,8 @@ impl LinksWorld {
 
     /// Runs the simulation to its end, and returns the result.
     pub(super) fn run(mut self) -> Result<LinksReport, LinksBroken> {
-        let (begun, end) = (self.now, self.now + FAULT_PERIOD + PATIENCE);
+        let begun = self.now;
+        let end = self.now + FAULT_PERIOD + PATIENCE;
         while self.now < end && !self.is_over(begun) && stage::with(|stage| stage.log.faults.is_empty()) {
             let next = self.next();
             self.now = next.max(Time::from_nanos(self.now.as_nanos() + 1));
@@ -245,7 +246,8 @@ impl LinksWorld {
     /// Processes the requests of a host's router.
     fn listen(&mut self, node: NodeId) {
         let host = self.host(node);
-        let (boot, wanted) = (host.boot, host.agent.wants());
+        let boot = host.boot;
+        let wanted = host.agent.wants();
         for wanted in wanted {
             match wanted {
                 RouterRequest::Name(name, starts) => {

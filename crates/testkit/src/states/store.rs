@@ -371,7 +371,8 @@ impl SimulatedStore {
             return;
         }
         if self.random.chance(30) {
-            let (view, host) = (self.directory.replicas(), &mut self.hosts[at]);
+            let view = self.directory.replicas();
+            let host = &mut self.hosts[at];
             let (mark, cleanup) = host.disk.mark.follow(&view, node(at));
             if cleanup == Cleanup::SetAside {
                 host.disk.records.clear();
@@ -380,7 +381,8 @@ impl SimulatedStore {
             // As in an agent, the files are opened when the host first is a member.
             if view.has(node(at)) || host.replica.is_some() {
                 let opening = host.replica.take().map_or(first, |(_, opening)| opening);
-                (host.disk.mark, host.replica) = (mark, Some((view.clone(), opening)));
+                host.disk.mark = mark;
+                host.replica = Some((view.clone(), opening));
             }
             host.view = view.copies;
         }
@@ -391,7 +393,9 @@ impl SimulatedStore {
     }
 
     fn perform_duty(&mut self, at: usize, view: &ReplicaView, opening: Opening) {
-        let (Host { disk, read, .. }, me, number) = (&mut self.hosts[at], node(at), view.copies.number);
+        let Host { disk, read, .. } = &mut self.hosts[at];
+        let me = node(at);
+        let number = view.copies.number;
         match disk.mark.duty(view, me, opening) {
             Duty::None | Duty::Wait => {}
             Duty::Propose(command) => _ = self.propose(command),
@@ -464,7 +468,8 @@ impl SimulatedStore {
         self.messages.clear();
         for host in 0..HOSTS as usize {
             self.end(host);
-            (self.hosts[host].disk.records, self.hosts[host].old_disk) = (backup.values().map(record).collect(), None);
+            self.hosts[host].disk.records = backup.values().map(record).collect();
+            self.hosts[host].old_disk = None;
             self.start(host);
         }
     }

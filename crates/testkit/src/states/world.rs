@@ -99,7 +99,8 @@ impl StatesWorld {
     /// Grants names to new holders, and makes current and former holders save.
     fn act(&mut self) {
         if self.store.random.chance(6) {
-            let (name, host) = (self.store.random.below(NAMES), self.store.random.below(HOSTS) as usize);
+            let name = self.store.random.below(NAMES);
+            let host = self.store.random.below(HOSTS) as usize;
             self.grant(name, host);
         }
         for _ in 0..3 {

@@ -117,7 +117,8 @@ impl Instance {
     }
 
     async fn handle(&mut self) {
-        let (table, epoch) = (self.client.below(2) as usize, self.last_save.epoch);
+        let table = self.client.below(2) as usize;
+        let epoch = self.last_save.epoch;
         match self.client.below(100) {
             0..25 if self.flusher.pressure(&self.state.tables.each_mut()) != Pressure::Accept => {
                 self.client.count("full buffer")
@@ -134,7 +135,8 @@ impl Instance {
             // The flush of the previous instance keeps running.
             28..32 if self.is_saved() && self.reactivations < u8::MAX => {
                 self.reactivations += 1;
-                (self.flusher, self.flushing) = (Flusher::new(epoch, self.reactivations), None);
+                self.flusher = Flusher::new(epoch, self.reactivations);
+                self.flushing = None;
                 self.client.note("reactivation", epoch);
             }
             _ => {}
@@ -143,14 +145,18 @@ impl Instance {
 
     pub(super) fn change(&mut self, table: usize) {
         self.versions.next += 1;
-        let (client, epoch) = (&self.client, self.last_save.epoch);
+        let client = &self.client;
+        let epoch = self.last_save.epoch;
         if client.below(60) == 0 {
             (self.state.tables[table], self.state.models[table]) = Default::default();
             client.note("clear", epoch);
             self.may_lose_quorum(3);
         }
-        let (root, model) = (&mut self.state.tables[table], Rc::make_mut(&mut self.state.models[table]));
-        let (first, count, removes) = (client.below(KEYS), 1 << client.below(6), client.below(4) == 0);
+        let root = &mut self.state.tables[table];
+        let model = Rc::make_mut(&mut self.state.models[table]);
+        let first = client.below(KEYS);
+        let count = 1 << client.below(6);
+        let removes = client.below(4) == 0;
         // Instances write different schemas, as they do during a deployment.
         let shape = RowShape::new(&[epoch as u8 % 3]);
         for key in (first..first + if removes { 3 * count } else { count }).map(Key::from) {
@@ -167,7 +173,8 @@ impl Instance {
     }
 
     async fn check_read(&self, table: usize) {
-        let (client, outcome) = (&self.client, self.reads_correctly(table).await);
+        let client = &self.client;
+        let outcome = self.reads_correctly(table).await;
         let is_holder = client.world.borrow().epochs[client.owner] == self.last_save.epoch;
         match outcome {
             Ok(true) => client.count("read"),
@@ -179,7 +186,9 @@ impl Instance {
     }
 
     async fn reads_correctly(&self, table: usize) -> Result<bool, TableError> {
-        let (client, root, model) = (&self.client, &self.state.tables[table], &self.state.models[table]);
+        let client = &self.client;
+        let root = &self.state.tables[table];
+        let model = &self.state.models[table];
         let first = client.below(KEYS);
         let range = KeyRange::new(Key::from(first)..Key::from(first + client.below(20)));
         let expected = model.range(range.clone());
@@ -187,7 +196,8 @@ impl Instance {
             0 => table::get(client, root, &range.start).await?.as_ref() == model.get(&range.start),
             1 => table::count(client, root, &range).await? == expected.count() as u64,
             _ => {
-                let (mut cursor, mut rows) = (Cursor::new(root, range, Order::Descending), Vec::new());
+                let mut cursor = Cursor::new(root, range, Order::Descending);
+                let mut rows = Vec::new();
                 while let Some(next) = cursor.next_rows(client).await? {
                     rows.extend(next);
                 }

@@ -72,7 +72,9 @@ impl<'a> Audit<'a> {
 
     /// Reads a table, and checks that it lacks only the stored rows of the damaged ranges.
     pub(super) fn salvage(&self, table: usize) -> (Vec<(Key, Row)>, Vec<Damage>) {
-        let (root, mut rows, mut damages) = (&self.state.tables[table], Vec::new(), Vec::new());
+        let root = &self.state.tables[table];
+        let mut rows = Vec::new();
+        let mut damages = Vec::new();
         let mut cursor = Cursor::new(root, KeyRange::default(), Order::Ascending);
         loop {
             let next = poll(pin!(cursor.next_rows(self))).expect("a backup never waits");

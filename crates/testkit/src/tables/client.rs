@@ -61,8 +61,10 @@ impl Client {
     pub(super) fn ask(&self, request: StateRequest) -> impl Future<Output = Result<StateOutcome, Refusal>> + use<> {
         let luck = self.has_faults().then(|| self.below(150));
         let delay = Duration::from_millis(if matches!(luck, Some(0 | 1)) { self.below(1500) } else { 0 });
-        let (shared, mut world) = (self.world.clone(), self.world.borrow_mut());
-        let (number, arrival) = (world.replies.len(), world.store.now + delay);
+        let shared = self.world.clone();
+        let mut world = self.world.borrow_mut();
+        let number = world.replies.len();
+        let arrival = world.store.now + delay;
         world
             .replies
             .push(matches!(luck, Some(1 | 2)).then(|| Err(Refusal::new(Reason::Deadline, "the reply was lost"))));

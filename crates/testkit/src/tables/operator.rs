@@ -74,7 +74,8 @@ async fn delete(client: Client) -> Option<()> {
 
 /// Replaces the actor's state with an export of it.
 async fn import(client: Client) -> Option<()> {
-    let (cut, epoch) = (cut(&client)?, client.reserve_epoch());
+    let cut = cut(&client)?;
+    let epoch = client.reserve_epoch();
     let audit = Audit::new(&client, &cut);
     let mut state = State { models: audit.state.models.clone(), ..State::default() };
     for (index, rows) in audit.export().into_iter().enumerate() {

@@ -70,7 +70,9 @@ pub(super) fn run(seed: u64) -> Result<TablesReport, StatesBroken> {
         report,
         fault,
     }));
-    let (mut tasks, mut backup, mut unfinished) = (Vec::new(), None, NAMES.to_vec());
+    let mut tasks = Vec::new();
+    let mut backup = None;
+    let mut unfinished = NAMES.to_vec();
     while world.borrow().fault.is_none() && world.borrow_mut().store.begin_tick() {
         if world.borrow().store.has_faults() {
             operator::act(&world, &mut backup);

@@ -21,7 +21,8 @@ fn an_unexpected_exit_of_an_agent_is_a_violation() {
 
 #[test]
 fn a_former_holders_messages_are_void_after_a_new_grant() {
-    let (mut former, holding) = (Former::default(), Holding { name: 3, epoch: 4 });
+    let mut former = Former::default();
+    let holding = Holding { name: 3, epoch: 4 };
     former.sends(1, 7, holding);
     former.taken(7, |_| 4);
     former.sends(2, 7, holding);
@@ -41,7 +42,8 @@ fn only_a_recently_frozen_worker_may_be_killed() {
 #[test]
 fn each_violation_is_reported() {
     let sent = |id| Sent { id, to: 1, is_direct: true };
-    let (set, fired) = (|id| Set { id, due: id }, |id, at| Fired { id, at });
+    let set = |id| Set { id, due: id };
+    let fired = |id, at| Fired { id, at };
     for (entries, expected) in [
         (vec![sent(1), sent(7), Received { id: 1 }, Returned { id: 7 }, set(1), fired(1, 1)], ""),
         (vec![sent(1), sent(1)], "order 1 has taken effect twice"),

@@ -7,7 +7,8 @@ use std::{net::SocketAddr, time::Duration};
 #[test]
 fn nothing_overtakes_a_packet_that_is_late() {
     let host = |number| SocketAddr::from(([10, 0, 0, number], 7400));
-    let (mut paths, way) = (Paths::default(), (host(1), host(2)));
+    let mut paths = Paths::default();
+    let way = (host(1), host(2));
     let at = |millis| Time::ZERO + Duration::from_millis(millis);
     paths.late.insert(way, Duration::from_millis(100));
     assert_eq!(paths.leaves_at(way, at(10)), at(110));
@@ -23,7 +24,8 @@ fn at(seconds: u64) -> Time {
 
 #[test]
 fn an_absence_still_counts_shortly_after_the_host_returns() {
-    let (mut away, mut before) = (AwayHost::default(), Time::ZERO);
+    let mut away = AwayHost::default();
+    let mut before = Time::ZERO;
     for (seconds, is_away, lasts) in [
         (10, true, 0),
         (41, true, 31),

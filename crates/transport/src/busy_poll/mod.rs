@@ -143,10 +143,12 @@ impl BusyPoll {
             let is_short = waited < SHORT_WAIT && self.paused_until.is_none_or(|until| now >= until);
             self.short_waits = if is_short { self.short_waits + 1 } else { 0 };
             if self.short_waits == CLOSE_WAITS {
-                (self.credit, self.short_waits) = (CREDIT, 0);
+                self.credit = CREDIT;
+                self.short_waits = 0;
             }
         } else if waited <= WINDOW {
-            (self.credit, self.hits) = (CREDIT.min(self.credit + 1), (self.hits + 1) % HITS_TO_HALVE_PAUSE);
+            self.credit = CREDIT.min(self.credit + 1);
+            self.hits = (self.hits + 1) % HITS_TO_HALVE_PAUSE;
             if self.hits == 0 {
                 self.next_pause = PAUSE_MIN.max(self.next_pause / 2);
             }
@@ -159,7 +161,8 @@ impl BusyPoll {
     fn pay(&mut self, cost: u32, now: Instant) {
         self.credit = self.credit.saturating_sub(cost);
         if self.credit == 0 {
-            (self.hits, self.paused_until) = (0, Some(now + self.next_pause));
+            self.hits = 0;
+            self.paused_until = Some(now + self.next_pause);
             self.next_pause = PAUSE_MAX.min(2 * self.next_pause);
         }
     }
@@ -218,7 +221,8 @@ mod tests {
 
     #[test]
     fn polling_pauses_beside_a_cpu_bound_thread_and_resumes_later() {
-        let (mut waiter, mut lost) = (Waiter::new(), 0);
+        let mut waiter = Waiter::new();
+        let mut lost = 0;
         let began = waiter.now;
         while waiter.now - began < 10 * PAUSE_MAX {
             if waiter.poll.polls_at(waiter.now) {

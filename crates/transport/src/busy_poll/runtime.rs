@@ -82,7 +82,8 @@ thread_local! {
 /// Fails if the operating system cannot provide the resources.
 pub fn runtime() -> std::io::Result<Runtime> {
     let (recheck, watch) = <(Arc<Notify>, Arc<RingWatch>)>::default();
-    let (rechecks, keeper) = (recheck.clone(), WatchKeeper(watch.clone()));
+    let rechecks = recheck.clone();
+    let keeper = WatchKeeper(watch.clone());
     // Runs when no task is ready. If it wakes a task, the runtime checks its sockets and timers without sleeping.
     let before_sleep = move || {
         if watch.wake_ready() {
@@ -146,7 +147,9 @@ mod tests {
     #[cfg_attr(odeon_portable, ignore = "needs shared memory")]
     fn runtime_sleeps_and_enables_wake_ups_after_the_polling_window() {
         let used = || Duration::try_from(clock_gettime(ClockId::ThreadCPUTime)).unwrap();
-        let (runtime, (feed, ring), before) = (polling(), ring_with_writer(), used());
+        let runtime = polling();
+        let (feed, ring) = ring_with_writer();
+        let before = used();
         assert!(runtime_watches(&Arc::new(ring), Waker::noop()));
         runtime.block_on(async { sleep(Duration::from_millis(400)).await });
         assert!(used() - before < Duration::from_millis(100), "it has polled for {:?}", used() - before);
@@ -160,7 +163,8 @@ mod tests {
     #[test]
     #[cfg_attr(odeon_portable, ignore = "needs shared memory")]
     fn dropped_runtime_releases_its_rings() {
-        let (runtime, ring) = (polling(), Arc::new(ring_with_writer().1));
+        let runtime = polling();
+        let ring = Arc::new(ring_with_writer().1);
         assert!(runtime_watches(&ring, Waker::noop()));
         drop(runtime);
         assert_eq!(Arc::strong_count(&ring), 1);
@@ -176,7 +180,9 @@ mod tests {
             }
         }
         for is_idle in [true, false] {
-            let (runtime, (feed, ring), woken) = (polling(), ring_with_writer(), Arc::new(Woken(Notify::new())));
+            let runtime = polling();
+            let (feed, ring) = ring_with_writer();
+            let woken = Arc::new(Woken(Notify::new()));
             assert!(runtime_watches(&Arc::new(ring), &woken.clone().into()));
             assert!(!feed(), "a watched ring must not request a wake-up");
             runtime.spawn(poll_fn(move |cx| {

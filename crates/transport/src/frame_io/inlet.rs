@@ -35,7 +35,8 @@ impl Inlet {
         if !frames.iter().any(|frame| matches!(kind_of(frame), Some(Kind::Chunk | Kind::Credit))) {
             return Ok(());
         }
-        let (received, mut chunks) = (mem::take(frames), 0);
+        let received = mem::take(frames);
+        let mut chunks = 0;
         for frame in received {
             match kind_of(&frame) {
                 Some(Kind::Chunk) => {
@@ -181,7 +182,9 @@ impl BlockingFrames {
 
     /// Waits for bytes, and returns how many were read.
     fn receive(&mut self) -> io::Result<usize> {
-        let (link, buffer, mut received) = (&*self.link, self.reader.buffer(), Ok(0));
+        let link = &*self.link;
+        let buffer = self.reader.buffer();
+        let mut received = Ok(0);
         let mut try_read = || {
             received = link.read_now(buffer, READ_BYTES);
             !received.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock)

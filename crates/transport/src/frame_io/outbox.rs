@@ -154,7 +154,9 @@ impl Outbox {
     /// keep reading.
     #[must_use]
     pub fn with_urgent_limit(limit: usize, urgent_limit: usize) -> Self {
-        let (state, link, batch_returned) = (Mutex::default(), OnceLock::new(), Condvar::new());
+        let state = Mutex::default();
+        let link = OnceLock::new();
+        let batch_returned = Condvar::new();
         let is_closed = AtomicBool::new(false);
         Self { shared: Arc::new(OutboxInner { limit, urgent_limit, state, is_closed, link, batch_returned }) }
     }
@@ -573,7 +575,8 @@ impl Drop for Writing<'_> {
 fn whole_frames(batch: BytesMut, done: usize) -> Vec<BytesMut> {
     let mut splitter = Splitter::default();
     *splitter.buffer() = batch;
-    let (mut at, mut frames) = (0, Vec::new());
+    let mut at = 0;
+    let mut frames = Vec::new();
     while let Ok(Some(frame)) = splitter.next_frame() {
         at += frame.len();
         if at > done && !matches!(kind_of(&frame), Some(Kind::Chunk | Kind::Credit)) {

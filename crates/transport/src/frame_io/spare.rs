@@ -111,7 +111,8 @@ mod tests {
         assert_eq!((spare.len(), spare.capacity()), (0, CACHED_BYTES_MIN), "the rest is the next frame's");
         let (first, next) = frame();
         drop(next);
-        let (place, spare) = (first.as_ptr(), emptied(first));
+        let place = first.as_ptr();
+        let spare = emptied(first);
         assert_eq!((spare.as_ptr(), spare.len()), (place, 0));
         assert!(spare.capacity() >= CACHED_BYTES_MIN + SLACK_BYTES);
     }

@@ -250,7 +250,8 @@ async fn exchange(connection: &quinn::Connection, request: &[u8]) -> Result<Vec<
 /// Verifies a grant before accepting it.
 fn accept(grant: super::JoinGrant, key: &NodeKey, root: &Certificate) -> Result<Joined, String> {
     // Any member may have replied, so only the root that the token pins is trusted.
-    let (leaf, roots) = (Certificate::from(grant.leaf), vec![root.clone()]);
+    let leaf = Certificate::from(grant.leaf);
+    let roots = vec![root.clone()];
     let identity = Identity::new(key.clone(), leaf.clone(), roots.clone()).map_err(|error| error.to_string())?;
     if identity.convention() != grant.convention {
         return Err(format!(

@@ -121,7 +121,9 @@ async fn decide(
     let admit =
         admit.ok_or_else(|| Refused::Other("this agent does not accept join requests. Try another agent".into()))?;
     let from = connection.remote_address();
-    let (id, name, role) = (request.proof.clone(), printable(&request.name), request.role);
+    let id = request.proof.clone();
+    let name = printable(&request.name);
+    let role = request.role;
     let outcome = admit.join(JoinAttempt { request, binding, from }).await;
     let by = match id {
         Proof::Token { id, .. } => format!("token {id}"),

@@ -78,8 +78,11 @@ impl JsonClient {
     /// Fails if the socket cannot be registered with the runtime.
     pub fn start(socket: Socket, welcome: &Welcome) -> io::Result<Self> {
         let (reader, writer) = socket.split()?;
-        let (outbox, requests) = (Outbox::default(), Arc::<Mutex<Requests>>::default());
-        let (writing, reading, answered) = (outbox.clone(), outbox.clone(), requests.clone());
+        let outbox = Outbox::default();
+        let requests = Arc::<Mutex<Requests>>::default();
+        let writing = outbox.clone();
+        let reading = outbox.clone();
+        let answered = requests.clone();
         let topics = Arc::new(JsonTopics::new(outbox.clone()));
         let subscribed = topics.clone();
         tokio::spawn(boxed(async move { write_frames(&writing, writer).await }));

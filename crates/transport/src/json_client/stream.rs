@@ -40,7 +40,8 @@ impl JsonStream {
     /// Fails if the reply is not a stream.
     pub fn open(client: &Arc<JsonClient>, reply: &JsonReply) -> Result<Self, Failure> {
         let source = source_of(&reply.json).filter(|_| reply.is_stream).ok_or_else(mismatch)?;
-        let (sender, target) = (client.clone(), source.clone());
+        let sender = client.clone();
+        let target = source.clone();
         let keep_alive = tokio::spawn(boxed(async move {
             loop {
                 sleep(KEEP_ALIVE_INTERVAL).await;

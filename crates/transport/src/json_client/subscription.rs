@@ -55,7 +55,8 @@ impl JsonClient {
     /// Fails if the topic is invalid, the host has too many topics, or the connection is lost.
     pub async fn subscribe(&self, topic: &str) -> Result<JsonSubscription, Failure> {
         check_topic(topic).map_err(|why| Failure::not_run(Reason::Decode, why))?;
-        let (topic, buffer) = (Arc::<str>::from(topic), JsonBuffer::default());
+        let topic = Arc::<str>::from(topic);
+        let buffer = JsonBuffer::default();
         let id = self.topics.subscribers.lock().add(&topic, buffer.clone());
         let subscription = JsonSubscription { topics: self.topics.clone(), topic: topic.clone(), id, buffer };
         match self.request(|request| ToAgent::Subscribe { request, topic }, 5 * SUBSCRIBE_WAIT).await? {

@@ -23,7 +23,9 @@ macro_rules! contract {
 
             #[test]
             fn coarse_clock_follows_the_monotonic_clock() {
-                let (before, coarse, after) = (monotonic_nanos(), read_clock($os::COARSE_CLOCK), monotonic_nanos());
+                let before = monotonic_nanos();
+                let coarse = read_clock($os::COARSE_CLOCK);
+                let after = monotonic_nanos();
                 assert!(coarse <= after && coarse + 1_000_000_000 > before, "{before} {coarse} {after}");
             }
 
@@ -44,7 +46,8 @@ macro_rules! contract {
 
             #[tokio::test]
             async fn received_descriptors_are_closed_on_exec() {
-                let ((ours, theirs), file) = (crate::unix::pair().unwrap(), tempfile::tempfile().unwrap());
+                let (ours, theirs) = crate::unix::pair().unwrap();
+                let file = tempfile::tempfile().unwrap();
                 crate::unix::send(&ours, b"x", &[file.as_fd()]).await.unwrap();
                 let mut space = [MaybeUninit::uninit(); rustix::cmsg_space!(ScmRights(1))];
                 let mut control = RecvAncillaryBuffer::new(&mut space);

@@ -217,7 +217,8 @@ impl Control {
     /// # Errors
     /// See [`DatagramError`].
     pub fn datagram(&self, body: Bytes) -> Result<(), DatagramError> {
-        let (bytes, _in_use) = (body.len(), self.connection.begin_use());
+        let bytes = body.len();
+        let _in_use = self.connection.begin_use();
         match self.connection.inner() {
             ConnectionInner::Quic(quic) => quic.send_datagram(body).map_err(|error| match error {
                 quinn::SendDatagramError::TooLarge => DatagramError::TooBig { bytes, max: self.datagram_max() },

@@ -187,7 +187,8 @@ impl Endpoint {
         let mut quiet_server = server.clone();
         quiet_server.transport_config(settings.quiet_transport(false));
         let (endpoint, socket) = endpoint_on(socket, &settings, Some(server))?;
-        let (accepting, joins) = (Mutex::default(), HandshakeSlots::new(JOINS_MAX));
+        let accepting = Mutex::default();
+        let joins = HandshakeSlots::new(JOINS_MAX);
         let shared =
             EndpointState { identity, settings, socket, accepting, joins, quiet_server: Arc::new(quiet_server) };
         Ok(Self { inner: EndpointInner::Quic(endpoint, Arc::new(shared)) })
@@ -366,7 +367,8 @@ async fn connect(
             .close(CloseCode::OtherProtocol.into(), other_protocol(&greeting.version, greeting.protocol).as_bytes());
         return Err(DialError::OtherVersion { address });
     }
-    let (has, wants) = (&greeting.recovery, own.recovery.number);
+    let has = &greeting.recovery;
+    let wants = own.recovery.number;
     if has.number != wants {
         connection.close(CloseCode::OtherRecovery.into(), b"name directory recovery mismatch");
         if has.number > wants && !has.is_proven(&shared.identity) {
@@ -460,7 +462,8 @@ async fn accept_all(endpoint: quinn::Endpoint, shared: Arc<EndpointState>, accep
         // The runtime of a connection must be chosen at its first packet, before the handshake has confirmed its kind.
         let large = shared.settings.large.as_ref().filter(|_| has_mark(&incoming.orig_dst_cid(), LARGE_ID));
         let runtime = large.cloned().unwrap_or_else(runtime::Handle::current);
-        let (shared, acceptor) = (shared.clone(), acceptor.clone());
+        let shared = shared.clone();
+        let acceptor = acceptor.clone();
         runtime.spawn(boxed(async move {
             let from = incoming.remote_address();
             if let Err(why) = accept_one(&shared, incoming, &*acceptor).await {

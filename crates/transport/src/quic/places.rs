@@ -40,8 +40,10 @@ impl HandshakeSlots {
 
     /// Takes a slot, if one is available for this address.
     pub(super) fn take(&self, address: IpAddr) -> Option<Slot> {
-        let (mut taken, network) = (self.taken.lock(), network(address));
-        let (all, of_network) = (taken.values().sum::<usize>(), taken.get(&network).copied().unwrap_or(0));
+        let mut taken = self.taken.lock();
+        let network = network(address);
+        let all = taken.values().sum::<usize>();
+        let of_network = taken.get(&network).copied().unwrap_or(0);
         if all >= self.max || of_network >= self.max / 2 {
             return None;
         }

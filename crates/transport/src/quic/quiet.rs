@@ -42,7 +42,8 @@ fn received(connection: &quinn::Connection) -> u64 {
 
 impl QuietWatch {
     pub(super) fn start(connection: quinn::Connection, idle: Duration) -> Self {
-        let ((used, mut uses), has_timed_out) = (mpsc::channel(1), Arc::<AtomicBool>::default());
+        let (used, mut uses) = mpsc::channel(1);
+        let has_timed_out = Arc::<AtomicBool>::default();
         let watch = Self { used, waiters: Arc::default(), has_timed_out: has_timed_out.clone() };
         let waiters = Arc::downgrade(&watch.waiters);
         tokio::spawn(boxed(async move {

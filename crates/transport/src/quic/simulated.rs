@@ -238,7 +238,8 @@ impl Port {
             Ok(Err(ConnectionClosed { text, .. })) => return Err(unreachable(text)),
             Err(_) => return Err(unreachable("the agent is stopping".into())),
         };
-        let (convention, me) = (port.identity.convention(), peer.node);
+        let convention = port.identity.convention();
+        let me = peer.node;
         if peer.convention != convention {
             return Err(DialError::OtherConvention { address, has: peer.convention, wants: convention });
         }
@@ -289,7 +290,8 @@ impl SimulatedPort {
         match body {
             PacketBody::Dial { kind, wants, peer } => self.accept(line, kind, wants, peer),
             PacketBody::Accepted { peer } => {
-                let (dial, to) = (self.answered(line), peer.address);
+                let dial = self.answered(line);
+                let to = peer.address;
                 if dial.is_none_or(|dial| dial.send(Ok(peer)).is_err()) {
                     // The dial was cancelled.
                     self.send(

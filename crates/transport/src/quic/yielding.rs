@@ -52,7 +52,9 @@ mod tests {
     /// Returns the share of time spent sending and the number of yields, if each yield takes `away`.
     fn beside(away: Duration) -> (f64, u32) {
         let began = Instant::now();
-        let (clock, mut due, mut yields) = (Cell::new(began), began, 0);
+        let clock = Cell::new(began);
+        let mut due = began;
+        let mut yields = 0;
         for _ in 0..SENDS {
             clock.set(clock.get() + SEND);
             let yield_core = || {

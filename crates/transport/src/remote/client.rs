@@ -101,7 +101,8 @@ impl RemoteCluster {
     /// # Errors
     /// Fails if no host admits the client.
     pub async fn connect(&self) -> Result<Socket, RemoteError> {
-        let (cluster, (sender, connected)) = (self.clone(), oneshot::channel());
+        let cluster = self.clone();
+        let (sender, connected) = oneshot::channel();
         let failed = |error: &dyn fmt::Display| {
             RemoteError::Unreachable(format!("cannot start the connection's thread: {error}"))
         };
@@ -136,7 +137,8 @@ impl RemoteCluster {
     async fn dial_any(&self) -> Result<Dialled, RemoteError> {
         let mut addresses = self.given.to_vec();
         addresses.extend(self.learned.lock().iter().filter(|address| !self.given.contains(address)).cloned());
-        let (mut attempts, mut errors) = (JoinSet::new(), Vec::new());
+        let mut attempts = JoinSet::new();
+        let mut errors = Vec::new();
         for (position, address) in (0..).zip(addresses) {
             let token = self.token.clone();
             attempts.spawn(async move {
@@ -186,7 +188,8 @@ async fn dial(address: &str, token: &JoinToken) -> Result<Dialled, RemoteError> 
 
 async fn run_protocol(address: SocketAddr, token: JoinToken) -> Result<Dialled, BoxError> {
     let any: IpAddr = if address.is_ipv4() { Ipv4Addr::UNSPECIFIED.into() } else { Ipv6Addr::UNSPECIFIED.into() };
-    let (settings, verifier) = (Settings::new(Boot(0)), PinVerifier::new(vec![token.pin]));
+    let settings = Settings::new(Boot(0));
+    let verifier = PinVerifier::new(vec![token.pin]);
     let (endpoint, _) = endpoint_on(UdpSocket::bind((any, 0))?, &settings, None)?;
     let mut config = quinn::ClientConfig::new(Arc::new(tls::joiner(verifier.clone(), PROTOCOL)?));
     config.transport_config(settings.transport());

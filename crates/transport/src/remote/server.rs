@@ -41,9 +41,11 @@ pub(crate) async fn admit(connection: Connection, handler: Option<Arc<dyn AdmitC
 
 async fn run_protocol(connection: Connection, handler: Option<Arc<dyn AdmitClient>>) -> Result<(), BoxError> {
     let (mut send, mut receive) = connection.accept_bi().await?;
-    let (token, mut tag) = (TokenId(receive.read_u64_le().await?), [0; 32]);
+    let token = TokenId(receive.read_u64_le().await?);
+    let mut tag = [0; 32];
     receive.read_exact(&mut tag).await?;
-    let (proof, from) = (ClientProof { token, tag, binding: binding(&connection)? }, connection.remote_address());
+    let proof = ClientProof { token, tag, binding: binding(&connection)? };
+    let from = connection.remote_address();
     let admitted = handler.ok_or("this agent accepts no clients")?.admit(proof, from).await;
     let answer: Answer = admitted.as_ref().map(|admitted| admitted.hosts.clone()).map_err(Clone::clone);
     let answer = encode(&answer);

@@ -136,7 +136,8 @@ mod tests {
         for text in [VOTER.trim(), MEMBER.trim()] {
             assert_eq!(format!(" {text}\r\n").parse::<ClusterSecret>().unwrap().to_string(), text);
             for at in 0..text.len() {
-                let (before, after) = (&text[..at], &text[at + 1..]);
+                let before = &text[..at];
+                let after = &text[at + 1..];
                 for wrong in [before.to_owned(), format!("{before}a{after}"), format!("{before}ß{after}")] {
                     assert!(wrong == text || wrong.parse::<ClusterSecret>().is_err(), "{wrong}");
                 }

@@ -53,7 +53,8 @@ impl SharedMemory {
     /// # Errors
     /// Fails if the descriptor is not the memory of a [`MemoryOffer`], or cannot be mapped.
     pub fn accept(offered: &OwnedFd) -> io::Result<(Self, OwnedFd)> {
-        let (rings, (room_bell, theirs)) = (ring::map(offered, false)?, UnixStream::pair()?);
+        let rings = ring::map(offered, false)?;
+        let (room_bell, theirs) = UnixStream::pair()?;
         Ok((Self::new(rings, room_bell), theirs.into()))
     }
 

@@ -125,7 +125,8 @@ pub(super) struct RingWriter(ByteRing);
 impl RingWriter {
     /// Writes as many bytes as fit. Returns their number, and whether the reader must be woken.
     pub(super) fn write(&self, bytes: &[u8]) -> io::Result<(usize, bool)> {
-        let ((writer, reader), mut position) = (self.0.ends(), self.0.position.lock());
+        let (writer, reader) = self.0.ends();
+        let mut position = self.0.position.lock();
         let count = bytes.len().min(LINK_RING_BYTES - filled(*position, reader.position.load(SeqCst))?);
         let mut rest = &bytes[..count];
         while !rest.is_empty() {
@@ -133,7 +134,8 @@ impl RingWriter {
             // SAFETY: `piece` keeps the range inside the ring, and the reader has finished with that range. `fitting` is at most
             // `rest.len()`.
             unsafe { ptr::copy_nonoverlapping(rest.as_ptr(), place, fitting) };
-            (rest, *position) = (&rest[fitting..], *position + fitting as u64);
+            rest = &rest[fitting..];
+            *position += fitting as u64;
         }
         writer.position.store(*position, SeqCst);
         Ok((count, count > 0 && reader.take_sleeping_flag()))
@@ -154,7 +156,8 @@ pub(crate) struct RingReader(ByteRing);
 impl RingReader {
     /// Reads as many bytes as are available and fit. Returns their number, and whether the writer must be woken.
     pub(super) fn read(&self, into: &mut impl BufMut) -> io::Result<(usize, bool)> {
-        let ((writer, reader), mut position) = (self.0.ends(), self.0.position.lock());
+        let (writer, reader) = self.0.ends();
+        let mut position = self.0.position.lock();
         let count = into.remaining_mut().min(filled(writer.position.load(SeqCst), *position)?);
         if count == 0 {
             return Ok((0, false));
@@ -209,7 +212,9 @@ pub(crate) mod tests {
         #[test]
         #[cfg_attr(odeon_portable, ignore = "needs shared memory")]
         fn ring_preserves_the_byte_stream(turns in prop::collection::vec((0..400_000_usize, 0..400_000_usize), 1..12)) {
-            let ((writer, reader), mut sent, mut got) = (ring(), Vec::<u8>::new(), Vec::<u8>::new());
+            let (writer, reader) = ring();
+            let mut sent = Vec::<u8>::new();
+            let mut got = Vec::<u8>::new();
             for (offered, wanted) in turns {
                 let bytes: Vec<_> = (sent.len()..sent.len() + offered).map(|at| (at % 251) as u8).collect();
                 let (written, _) = writer.write(&bytes).unwrap();

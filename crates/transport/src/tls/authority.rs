@@ -51,7 +51,8 @@ impl Authority {
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         params.subject_alt_names = vec![uri(authority_uri(convention))?];
-        (params.not_before, params.not_after) = (offset(now - CLOCK_TOLERANCE), offset(now + AUTHORITY_LIFE));
+        params.not_before = offset(now - CLOCK_TOLERANCE);
+        params.not_after = offset(now + AUTHORITY_LIFE);
         let certificate = params.self_signed(&pair).map_err(|why| failed(&why))?.der().clone();
         Ok(Self { convention, issuer: Issuer::new(params, pair), certificate })
     }
@@ -111,7 +112,8 @@ impl Authority {
         params.key_usages = vec![KeyUsagePurpose::DigitalSignature];
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth];
         params.use_authority_key_identifier_extension = true;
-        (params.not_before, params.not_after) = (offset(now - CLOCK_TOLERANCE), offset(now + LEAF_LIFE));
+        params.not_before = offset(now - CLOCK_TOLERANCE);
+        params.not_after = offset(now + LEAF_LIFE);
         let info = rcgen::SubjectPublicKeyInfo::from_der(key.spki()).map_err(|why| failed(&why))?;
         let certificate = params.signed_by(&info, &self.issuer).map_err(|why| failed(&why))?;
         Ok(certificate.der().clone())

@@ -187,7 +187,8 @@ mod tests {
         let now = SystemTime::now();
         let authority = Authority::create(ConventionId(1), now).unwrap();
         let other = Authority::create(ConventionId(2), now).unwrap();
-        let (key, stranger) = (NodeKey::create().unwrap(), NodeKey::create().unwrap());
+        let key = NodeKey::create().unwrap();
+        let stranger = NodeKey::create().unwrap();
         let roots = vec![authority.certificate().clone()];
         let theirs = authority.issue(stranger.public(), Role::Voter, now).unwrap();
         let error = Identity::new(key.clone(), theirs, roots.clone()).unwrap_err();
@@ -214,7 +215,8 @@ mod tests {
     fn a_leaf_that_no_root_has_signed_is_refused() {
         let now = SystemTime::now();
         let [own, impostor] = [1, 1].map(|convention| Authority::create(ConventionId(convention), now).unwrap());
-        let (key, roots) = (NodeKey::create().unwrap(), vec![own.certificate().clone()]);
+        let key = NodeKey::create().unwrap();
+        let roots = vec![own.certificate().clone()];
         let identity =
             Identity::new(key.clone(), own.issue(key.public(), Role::Voter, now).unwrap(), roots.clone()).unwrap();
         let error = identity.rotate(impostor.issue(key.public(), Role::Voter, now).unwrap(), roots).unwrap_err();

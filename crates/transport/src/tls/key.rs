@@ -192,7 +192,8 @@ mod tests {
 
     #[test]
     fn signatures_are_checked() {
-        let (key, other) = (NodeKey::create().unwrap(), NodeKey::create().unwrap());
+        let key = NodeKey::create().unwrap();
+        let other = NodeKey::create().unwrap();
         let signature = key.sign(b"bytes").unwrap();
         assert!(key.public().verify(b"bytes", &signature));
         assert!(!key.public().verify(b"other", &signature));

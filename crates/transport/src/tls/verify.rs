@@ -233,7 +233,8 @@ fn explain_validity(error: Error) -> Error {
         }
         other => return other,
     };
-    let (limit, now) = (moment(limit), moment(now));
+    let limit = moment(limit);
+    let now = moment(now);
     Error::General(format!(
         "the certificate {bound} {limit}, and the verifying host's clock shows {now}. The clock of one of the two \
          hosts is wrong{or}. Synchronize both clocks with NTP"
@@ -262,7 +263,8 @@ mod tests {
         let at = |secs| UnixTime::since_unix_epoch(Duration::from_secs(secs));
         let early = CertificateError::NotValidYetContext { time: at(1_795_603_606), not_before: at(1_795_862_494) };
         let late = CertificateError::ExpiredContext { time: at(1_796_122_018), not_after: at(1_795_949_194) };
-        let (early, late) = (explain_validity(early.into()).to_string(), explain_validity(late.into()).to_string());
+        let early = explain_validity(early.into()).to_string();
+        let late = explain_validity(late.into()).to_string();
         assert!(
             early.contains(
                 "not valid before 2026-11-28 10:41:34 UTC, and the verifying host's clock shows 2026-11-25 10:46:46 UTC"

@@ -24,7 +24,8 @@ fn archive(directory: &mut Directory, name: &str, epoch: u64) -> Option<NameStat
 
 #[test]
 fn a_grant_reserves_its_epochs_once_even_if_the_claim_is_repeated() {
-    let (mut directory, command) = (four_voters(), Command::ClaimEpochs(claim_of(1, NAME, 1, 0)));
+    let mut directory = four_voters();
+    let command = Command::ClaimEpochs(claim_of(1, NAME, 1, 0));
     let mut follower = directory.without_secrets();
     let applied = directory.apply(&command);
     follower.follow(&applied.delta.unwrap()).unwrap();

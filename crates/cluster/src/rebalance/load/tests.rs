@@ -49,7 +49,9 @@ impl Cluster {
     }
 
     fn plan(&self, host: usize) -> LoadPlan {
-        let (balancer, me, now) = (&self.balancers[host], self.hosts[host].node, at(self.second));
+        let balancer = &self.balancers[host];
+        let me = self.hosts[host].node;
+        let now = at(self.second);
         let hot = balancer.hot_actors(now).into_iter().filter(|(serial, _)| self.actors[serial.0 as usize].0 == host);
         let actors = hot.map(|(serial, work)| HotActor { serial, name: name_of(serial).unwrap(), kind: 0, work });
         let survey = LoadSurvey { kinds: vec![self.hosts.clone()], actors: actors.collect() };
@@ -203,7 +205,9 @@ fn an_arrival_is_kept_from_name_balancing_while_it_is_hot() {
 fn a_busy_host_explains_an_empty_plan() {
     let mut cluster = Cluster::new(&[2, 2], vec![(0, 400_000)]);
     assert_eq!(cluster.run(10), []);
-    let (hosts, now, balancer) = (cluster.hosts, at(cluster.second), &mut cluster.balancers[0]);
+    let hosts = cluster.hosts;
+    let now = at(cluster.second);
+    let balancer = &mut cluster.balancers[0];
     let actor = HotActor { serial: Serial(0), name: "t/0".into(), kind: 0, work: 400_000 };
     let survey = LoadSurvey { kinds: vec![hosts], actors: vec![actor] };
     let obstacle = |balancer: &LoadBalancer, survey: &LoadSurvey, other_work| {

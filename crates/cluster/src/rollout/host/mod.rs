@@ -189,7 +189,9 @@ impl HostRollout {
         match event {
             RolloutEvent::Launched(id, version) => {
                 let attempt = self.rollout_of(&version).map(|rollout| rollout.attempt);
-                let (phase, process, downtimes) = (Phase::Starting, ProcessState::Starting, BTreeMap::new());
+                let phase = Phase::Starting;
+                let process = ProcessState::Starting;
+                let downtimes = BTreeMap::new();
                 self.units.insert(id, Unit { version, attempt, phase, is_offered: false, process, downtimes });
             }
             RolloutEvent::Replaces(id) => {
@@ -385,7 +387,8 @@ impl HostRollout {
             match rollout.as_ref().filter(|rollout| rollout.version == unit.version) {
                 // A version that is already running is checked again when a new rollout names it.
                 Some(rollout) if unit.attempt != Some(rollout.attempt) => {
-                    (unit.attempt, unit.phase) = (Some(rollout.attempt), Phase::Starting);
+                    unit.attempt = Some(rollout.attempt);
+                    unit.phase = Phase::Starting;
                 }
                 None if next == Some(*id) => unit.phase = Phase::Active,
                 _ => {}
@@ -395,7 +398,8 @@ impl HostRollout {
 
     /// Takes the rollout's version to its next phase (HR-2).
     fn advance(&mut self, now: Time) -> Option<RolloutAction> {
-        let (rollout, has_switched) = (self.duty.rollout.as_ref()?, self.has_switched());
+        let rollout = self.duty.rollout.as_ref()?;
+        let has_switched = self.has_switched();
         let (id, unit) = self
             .units
             .iter_mut()

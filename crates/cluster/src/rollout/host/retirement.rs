@@ -178,9 +178,11 @@ impl Retirement {
         self.is_replacing = census.is_replacing;
         // The members must not keep the stuck names of a reverted version from being freed (HR-4).
         if census.is_replacing && self.successor_timeout.is_some() && (census.names == 0 || !self.is_reverted()) {
-            (self.progressed, self.grace.1) = (now, now);
+            self.progressed = now;
+            self.grace.1 = now;
         }
-        let ((within, margin), waited) = (self.patience(), now.since(self.progressed));
+        let (within, margin) = self.patience();
+        let waited = now.since(self.progressed);
         self.is_lingering = census.names > 0 && waited > 4 * COUNT_INTERVAL && !self.grace_left(now).is_zero();
         let may_stop = match census {
             Census { has_unsaved: true, .. } => false,

@@ -25,7 +25,8 @@ impl Unit {
 
     fn downtime(&self) -> Option<(u64, u64)> {
         let percentile = |percent: u64| {
-            let (wanted, mut seen) = (self.moved() * percent / 100, 0);
+            let wanted = self.moved() * percent / 100;
+            let mut seen = 0;
             self.downtimes.iter().find_map(|(millis, count)| {
                 seen += count;
                 (seen > wanted).then_some(*millis)

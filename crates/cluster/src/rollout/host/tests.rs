@@ -26,7 +26,8 @@ impl Host {
 
     /// Begins the rollout of version 2, and takes it up to the switch.
     fn switch(&mut self, terms: RolloutTerms) {
-        let (trial, start_timeout) = (Duration::from_secs(3), Duration::from_secs(10));
+        let trial = Duration::from_secs(3);
+        let start_timeout = Duration::from_secs(10);
         let stage = RolloutStage::Preparing;
         let rollout = RolloutDuty {
             attempt: 2,
@@ -38,17 +39,20 @@ impl Host {
             no_way_back: false,
             terms,
         };
-        (self.duty.staged, self.duty.rollout) = (Some(version(2)), Some(rollout.clone()));
+        self.duty.staged = Some(version(2));
+        self.duty.rollout = Some(rollout.clone());
         assert_eq!((self.run(1), self.state(), self.step()), (vec![Launch(version(2)), Check(2)], "checking", None));
         self.event(RolloutEvent::Checked(2, 2, Ok(DeployedTypes::new())));
         assert_eq!((self.run(1), self.state()), (vec![], "checked"));
         assert!(matches!(self.step(), Some(DeployStep::Checked(..))));
-        (self.duty.offered, self.duty.staged) = (Some(version(2)), None);
+        self.duty.offered = Some(version(2));
+        self.duty.staged = None;
         self.duty.rollout = Some(RolloutDuty { stage: RolloutStage::Checked, ..rollout });
     }
 
     fn revert(&mut self) {
-        (self.duty.offered, self.duty.rollout) = (Some(version(1)), None);
+        self.duty.offered = Some(version(1));
+        self.duty.rollout = None;
     }
 
     fn event(&mut self, event: RolloutEvent) {
@@ -56,7 +60,8 @@ impl Host {
     }
 
     fn start_actor(&mut self, number: u64, serial: u64) {
-        let (label, type_name) = (format!("t/{serial}").into(), "t".into());
+        let label = format!("t/{serial}").into();
+        let type_name = "t".into();
         self.event(RolloutEvent::ActorStarting {
             serial: Serial(serial),
             version: version(number),
@@ -68,7 +73,8 @@ impl Host {
 
     /// Runs for this many seconds, and returns the actions apart from the counts.
     fn run(&mut self, seconds: u32) -> Vec<RolloutAction> {
-        let (until, mut all) = (self.now + Duration::from_secs(seconds.into()), Vec::new());
+        let until = self.now + Duration::from_secs(seconds.into());
+        let mut all = Vec::new();
         loop {
             let actions = self.rollout.reconcile(self.now, self.duty.clone(), |_| BuildState::Ready);
             if actions.is_empty() && self.now >= until {
@@ -219,7 +225,8 @@ fn the_trial_begins_as_soon_as_the_last_move_has_finished() {
 fn open_requests_keep_a_replaced_version_until_the_grace_period_ends() {
     for (grace, seconds) in [(None, 30), (Some(Duration::from_secs(200)), 200)] {
         let mut host = Host::running_version_1();
-        (host.duty.grace, host.census.has_open_requests) = (grace, true);
+        host.duty.grace = grace;
+        host.census.has_open_requests = true;
         host.switch(RolloutTerms::default());
         assert!(!host.run(seconds - 1).contains(&Stop(1)));
         assert!(matches!(host.step(), Some(DeployStep::Done(_))), "the next host does not wait for them");
@@ -254,7 +261,8 @@ fn a_version_of_another_protocol_is_not_restarted_and_a_failed_replacement_retur
 fn the_rollout_of_a_version_of_another_protocol_fails_even_with_force() {
     let mut host = Host::running_version_1();
     host.switch(RolloutTerms { force: true, is_rollback: true, ..RolloutTerms::default() });
-    (host.duty.offered, host.duty.staged) = (Some(version(1)), Some(version(2)));
+    host.duty.offered = Some(version(1));
+    host.duty.staged = Some(version(2));
     host.event(RolloutEvent::OtherProtocol(2, "it is old".to_owned()));
     assert_eq!(host.run(1), []);
     host.assert_failed("version 2 needs rebuilding: it is old");

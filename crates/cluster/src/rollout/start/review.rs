@@ -323,7 +323,8 @@ impl<'a> TypeReview<'a> {
     }
 
     fn finish(self, terms: &StartTerms, verdict: &mut Verdict) {
-        let (ChangedType { name, record, new, .. }, schema) = (self.changed, self.schema);
+        let ChangedType { name, record, new, .. } = self.changed;
+        let schema = self.schema;
         let is_running = terms.running.contains(name);
         let is_used = is_running || !self.stored.is_empty() || !self.created.is_empty();
         let was_accepted = match record {

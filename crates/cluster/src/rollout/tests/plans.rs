@@ -83,8 +83,10 @@ pub(super) fn saved(shape: Shape, values: &[Vec<u8>]) -> Vec<u8> {
 
 /// Compares two state types, with one stored state whose fields all have this value.
 fn plan(old: &str, new: &str, stored: &str, value: u64) -> Plan {
-    let (old, new) = (with_state(old), with_state(new));
-    let (mut plan, mut scan) = (Plan::compare(&old, &new), StateScan::new(Some(&old), &new, false));
+    let old = with_state(old);
+    let new = with_state(new);
+    let mut plan = Plan::compare(&old, &new);
+    let mut scan = StateScan::new(Some(&old), &new, false);
     let values = vec![postcard::to_stdvec(&value).unwrap(); 9];
     scan.check_state("t/key", "t", &saved(Shape::Struct(fields(stored, ' ')), &values));
     scan.finish(&mut plan);
@@ -124,8 +126,10 @@ fn a_first_deploy_suspects_only_fields_of_compatible_types() {
         ("a notes", "a visits:?u64", true),
         ("a notes:{x}", "a visits:{x,y}", true),
     ] {
-        let (rule, after) = (RenameRule::CompatibleTypes, with_state(new));
-        let (mut first_deploy, mut scan) = (Plan::default(), StateScan::new(None, &after, false).under(rule));
+        let rule = RenameRule::CompatibleTypes;
+        let after = with_state(new);
+        let mut first_deploy = Plan::default();
+        let mut scan = StateScan::new(None, &after, false).under(rule);
         scan.check_state("t/key", "t", &saved(Shape::Struct(fields(old, ' ')), &[vec![0], vec![0]]));
         scan.finish(&mut first_deploy);
         assert_eq!(first_deploy.refusal(&RolloutTerms::default(), false).is_some(), is_refused, "{first_deploy:#?}");
@@ -324,7 +328,8 @@ fn a_message_that_is_added_to_a_durable_type_names_its_effect_on_a_rollback() {
 fn removing_a_message_is_refused_while_a_state_holds_it() {
     let message =
         StoredMessage { name: "m1".into(), type_id: 1, value: StoredValue { fingerprint: 1, bytes: vec![].into() } };
-    let (mut reminding, mut delivering) = (WorkflowRecord::default(), WorkflowRecord::default());
+    let mut reminding = WorkflowRecord::default();
+    let mut delivering = WorkflowRecord::default();
     crate::workflow::reminders::set(&mut reminding, "r".into(), message.clone(), (1, 0), false);
     let mut task = StoredTask::new(TaskId(1), StoredMessage { type_id: 9, ..message.clone() }, 0);
     task.outcome = Some(TaskOutcome::Returned(SentMessage { message: message.clone(), shape: vec![].into() }));
@@ -332,8 +337,10 @@ fn removing_a_message_is_refused_while_a_state_holds_it() {
     let delivery = Delivery::new(Address::named("t/b", true), true, message, 0);
     delivering.outbox.insert(DeliveryId { epoch: 1, number: 1 }, delivery);
     let plan = |record: &WorkflowRecord, type_name, new_id| {
-        let (old, new) = (with_message(1, "", Plain::Unit), with_message(new_id, "", Plain::Unit));
-        let (mut plan, mut scan) = (Plan::default(), StateScan::new(Some(&old), &new, false));
+        let old = with_message(1, "", Plain::Unit);
+        let new = with_message(new_id, "", Plain::Unit);
+        let mut plan = Plan::default();
+        let mut scan = StateScan::new(Some(&old), &new, false);
         assert_eq!(scan.needs_states(), new_id != 1);
         let mut state = saved(Shape::Struct(Vec::new()), &[]);
         record.clone().append_to(&mut state);

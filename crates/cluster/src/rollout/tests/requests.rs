@@ -340,7 +340,8 @@ fn a_type_has_one_owner_and_a_mistyped_deployment_is_forgotten() {
         cluster.directory.deployments()["typo"].error.as_deref(),
         Some("the type poll.question belongs to the deployment a")
     );
-    (cluster.options.name, cluster.time) = ("a".into(), 3600);
+    cluster.options.name = "a".into();
+    cluster.time = 3600;
     cluster.deploy(build(2));
     assert_eq!(cluster.directory.deployments().keys().collect::<Vec<_>>(), ["a"]);
 }

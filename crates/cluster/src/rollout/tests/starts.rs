@@ -151,10 +151,12 @@ fn a_type_that_is_no_longer_durable_waits_for_its_review_and_is_refused() {
 
 #[test]
 fn the_newer_record_wins_and_the_oldest_makes_room() {
-    let (first, mut second) = (Store::recording("a").records, Store::recording("a"));
+    let first = Store::recording("a").records;
+    let mut second = Store::recording("a");
     second.start("a b", &[]).unwrap();
     assert!(!second.records.merge(first.clone()) && first.clone().merge(second.records.clone()));
-    let (mut many, one) = (WorkerSchema::default(), with_state("a"));
+    let mut many = WorkerSchema::default();
+    let one = with_state("a");
     many.types.extend((0..SCHEMA_RECORDS_MAX).map(|number| (number.to_string(), one.types["t"].clone())));
     assert!(second.records.merge(first.for_deployed(&many, 9)));
     assert!(second.records.has("0") && !second.records.has("t"));
@@ -162,7 +164,8 @@ fn the_newer_record_wins_and_the_oldest_makes_room() {
 
 #[test]
 fn processes_share_a_review_until_it_is_refused_or_another_build_has_run() {
-    let (mut gate, [one, two]) = (BuildGate::default(), [1, 2].map(WorkerId));
+    let mut gate = BuildGate::default();
+    let [one, two] = [1, 2].map(WorkerId);
     gate.hold(one);
     assert_eq!([one, two].map(|process| gate.admission(process, "t")), [Admission::Pending, Admission::Open]);
     assert_eq!(

@@ -22,7 +22,8 @@ fn shape(text: &str) -> Shape {
 
 /// Returns a build whose durable type `t` has one handler.
 fn build(ids: &[u64], text: &str) -> WorkerSchema {
-    let (own, reply) = (described(&shape("a")), described(&shape("")));
+    let own = described(&shape("a"));
+    let reply = described(&shape(""));
     let handler = MessageDescription {
         name: "Pay".into(),
         type_ids: ids.into(),
@@ -36,7 +37,8 @@ fn build(ids: &[u64], text: &str) -> WorkerSchema {
 /// Returns the type and the state of an actor in which message 1 waits: in a delivery to `to`, or else in a reminder of `t`.
 fn waiting(to: Option<&str>) -> (&'static str, Vec<u8>) {
     let value = StoredValue { fingerprint: 7, bytes: vec![5].into() };
-    let (mut record, message) = (WorkflowRecord::default(), StoredMessage { name: "Pay".into(), type_id: 1, value });
+    let mut record = WorkflowRecord::default();
+    let message = StoredMessage { name: "Pay".into(), type_id: 1, value };
     record.shapes.insert(7, shape("cents").to_bytes().into());
     if let Some(to) = to {
         let delivery = Delivery::new(Address::named(to, true), true, message, 0);
@@ -96,7 +98,8 @@ fn every_change_of_a_waiting_message_is_harmless_or_refused() {
         }
         assert_eq!(Store::new(None).start(&new), Ok(String::new()));
 
-        let ((of, state), mut plan) = (waiting(Some("t/bob")), Plan::default());
+        let (of, state) = waiting(Some("t/bob"));
+        let mut plan = Plan::default();
         let mut first_deploy = StateScan::new(None, &new, false).with_stored_messages();
         first_deploy.check_state("ann", of, &state);
         first_deploy.finish(&mut plan);

@@ -217,7 +217,8 @@ fn asked_hosts(harness: &Harness) -> Vec<u64> {
 
 #[test]
 fn the_slowest_replica_gets_its_saves_together_and_soon() {
-    let (mut harness, saves) = (with_known_latencies(), SPARE_DELAY.as_millis() as usize);
+    let mut harness = with_known_latencies();
+    let saves = SPARE_DELAY.as_millis() as usize;
     for _ in 0..saves {
         harness.handle(vec![save("a")]);
         assert_eq!(asked_hosts(&harness), [1, 2]);

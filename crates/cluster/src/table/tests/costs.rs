@@ -5,7 +5,8 @@ use odeon_protocol::{limits::TABLE_PAGES_AT_ONCE, planted};
 
 /// Returns the pages that one `get` reads, and the mean bytes of roots and pages that an append and a scattered update write.
 fn measure(rows: u64, changes: u64) -> [usize; 3] {
-    let (store, mut flusher) = (Memory::default(), Flusher::new(2, 0));
+    let store = Memory::default();
+    let mut flusher = Flusher::new(2, 0);
     let mut root = store.filled(rows);
     store.pages_read.take();
     assert!(ready(get(&store, &root, &(rows / 2).into())).unwrap().is_some());
@@ -45,7 +46,8 @@ fn a_change_of_a_large_table_writes_little_more() {
 #[test]
 fn a_queue_frees_its_pages() {
     planted::divide_limits(8);
-    let (store, mut flusher) = (Memory::default(), Flusher::new(2, 0));
+    let store = Memory::default();
+    let mut flusher = Flusher::new(2, 0);
     let mut root = store.filled(1000);
     let slots = store.used_slots();
     for key in 0..4000 {
@@ -61,7 +63,8 @@ fn a_queue_frees_its_pages() {
 
 #[test]
 fn sparse_pages_are_merged_and_the_tree_becomes_lower() {
-    let (store, mut flusher) = (Memory::default(), Flusher::new(2, 0));
+    let store = Memory::default();
+    let mut flusher = Flusher::new(2, 0);
     let mut root = store.filled(1000);
     (0..1000).filter(|key| key % 50 != 0).for_each(|key| root.remove(key.into()));
     store.settle(&mut flusher, &mut [&mut root], Time::ZERO);
@@ -73,7 +76,8 @@ fn sparse_pages_are_merged_and_the_tree_becomes_lower() {
 fn a_flush_of_scattered_keys_reads_a_bounded_number_of_pages() {
     planted::divide_limits(32);
     let store = Memory::default();
-    let (mut root, limit) = (store.filled(1000), planted::scaled(TABLE_PAGES_AT_ONCE));
+    let mut root = store.filled(1000);
+    let limit = planted::scaled(TABLE_PAGES_AT_ONCE);
     (0..100).for_each(|key| root.remove((key * 10).into()));
     let levels = usize::from(root.tree.as_ref().unwrap().top.unwrap().height) + 1;
     store.pages_read.take();

@@ -16,7 +16,8 @@ fn insert(root: &mut TableRoot, keys: impl Iterator<Item = u64>) {
 fn the_loss_of_any_page_is_an_error_that_names_exactly_its_keys() {
     planted::divide_limits(32);
     let store = Memory::default();
-    let (root, intact) = (store.filled(60), store.slots.take());
+    let root = store.filled(60);
+    let intact = store.slots.take();
     assert_eq!(root.tree.as_ref().unwrap().top.unwrap().height, 2);
     for lost in intact.keys() {
         store.slots.replace(intact.clone());
@@ -26,7 +27,8 @@ fn the_loss_of_any_page_is_an_error_that_names_exactly_its_keys() {
         let (affected, others): (Vec<_>, Vec<_>) = (0..60).map(Key::from).partition(|key| damage.keys.contains(key));
         assert_eq!(affected.len() as u64, damage.pointer.rows);
         affected.iter().for_each(|key| assert_eq!(ready(get(&store, &root, key)), Err(error.clone())));
-        let (mut cursor, mut readable) = (Cursor::new(&root, KeyRange::default(), Order::Ascending), Vec::new());
+        let mut cursor = Cursor::new(&root, KeyRange::default(), Order::Ascending);
+        let mut readable = Vec::new();
         while let Some(rows) = ready(cursor.next_rows(&store)).transpose() {
             readable.extend(rows.unwrap_or_else(|_| {
                 assert_eq!(ready(cursor.next_rows(&store)), Err(error.clone()), "a retry must not skip the page");
@@ -39,7 +41,8 @@ fn the_loss_of_any_page_is_an_error_that_names_exactly_its_keys() {
 
 #[test]
 fn a_full_disk_refuses_changes_with_its_error_until_there_is_room() {
-    let (store, mut flusher) = (Memory::default(), Flusher::new(2, 0));
+    let store = Memory::default();
+    let mut flusher = Flusher::new(2, 0);
     let tables = &mut [&mut store.filled(100)];
     store.room.set(Some(1));
     insert(tables[0], 50..3000);
@@ -54,7 +57,8 @@ fn a_full_disk_refuses_changes_with_its_error_until_there_is_room() {
 
 #[test]
 fn a_damaged_table_does_not_keep_another_from_being_flushed() {
-    let (store, mut flusher) = (Memory::default(), Flusher::new(2, 0));
+    let store = Memory::default();
+    let mut flusher = Flusher::new(2, 0);
     let tables = &mut [&mut store.filled(300), &mut TableRoot::default()];
     store.slots.borrow_mut().retain(|(_, slot), _| slot.page != 1);
     let error = ready(get(&store, tables[0], &100.into())).unwrap_err();
@@ -72,7 +76,9 @@ fn a_damaged_table_does_not_keep_another_from_being_flushed() {
 
 #[test]
 fn many_small_buffers_do_not_hold_messages_permanently() {
-    let (store, mut flusher, mut roots) = (Memory::default(), Flusher::new(2, 0), vec![TableRoot::default(); 90]);
+    let store = Memory::default();
+    let mut flusher = Flusher::new(2, 0);
+    let mut roots = vec![TableRoot::default(); 90];
     roots.iter_mut().for_each(|root| insert(root, 0..30));
     let tables = &mut Vec::from_iter(&mut roots);
     assert_eq!(flusher.pressure(tables), Pressure::Hold);
@@ -81,7 +87,9 @@ fn many_small_buffers_do_not_hold_messages_permanently() {
 
 #[test]
 fn the_largest_keys_and_rows_make_a_shallow_tree() {
-    let (store, mut flusher, mut root) = (Memory::default(), Flusher::new(2, 0), TableRoot::default());
+    let store = Memory::default();
+    let mut flusher = Flusher::new(2, 0);
+    let mut root = TableRoot::default();
     let key = |number: usize| Key::new(&[KeyPart::Text(format!("{number:0width$}", width = TABLE_KEY_BYTES_MAX - 2))]);
     for number in 0..40 {
         root.insert(key(number * 7 % 40), row(1, TABLE_ROW_BYTES_MAX)).unwrap();

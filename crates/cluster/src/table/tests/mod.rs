@@ -62,7 +62,8 @@ impl Memory {
     }
 
     fn rows(&self, root: &TableRoot, range: KeyRange, order: Order) -> Result<Vec<(Key, Row)>, TableError> {
-        let (mut cursor, mut all) = (Cursor::new(root, range, order), Vec::new());
+        let mut cursor = Cursor::new(root, range, order);
+        let mut all = Vec::new();
         while let Some(rows) = ready(cursor.next_rows(self))? {
             all.extend(rows);
         }
@@ -101,7 +102,8 @@ fn a_table_without_pages_needs_no_store() {
     fn sent<T>(future: impl Future<Output = Result<T, TableError>> + Send) -> T {
         ready(future).unwrap()
     }
-    let (mut root, all) = (TableRoot::default(), KeyRange::default());
+    let mut root = TableRoot::default();
+    let all = KeyRange::default();
     root.insert(1.into(), row(1, 1)).unwrap();
     assert_eq!((sent(get(&Unavailable, &root, &2.into())), sent(count(&Unavailable, &root, &all))), (None, 1));
     assert_eq!(

@@ -95,7 +95,8 @@ impl Actor {
     }
 
     fn restore(&mut self, (bytes, model): (Vec<u8>, Model)) {
-        (self.root, self.model) = (TableRoot::decode(&bytes.into()).unwrap(), model);
+        self.root = TableRoot::decode(&bytes.into()).unwrap();
+        self.model = model;
     }
 
     fn edit(&mut self, edit: Edit) {
@@ -139,15 +140,16 @@ impl Actor {
             }
             Step::Read(start, end) => self.compare((start.map(Key::from), end.map(Key::from))),
         }
-        let (versions, now) =
-            (Versions { next: self.version + 1, committed: self.version }, Time::ZERO + Duration::from_secs(number));
+        let versions = Versions { next: self.version + 1, committed: self.version };
+        let now = Time::ZERO + Duration::from_secs(number);
         if let FlushStep::Run(flush) = self.flusher.poll(&mut [&mut self.root], versions, now) {
             assert!(self.flush.replace(flush).is_none(), "two flushes run at once");
         }
     }
 
     fn compare(&self, bounds: (Bound<Key>, Bound<Key>)) {
-        let (Self { store, root, model, .. }, range) = (self, KeyRange::new(bounds.clone()));
+        let Self { store, root, model, .. } = self;
+        let range = KeyRange::new(bounds.clone());
         let mut expected = Vec::from_iter(model.clone().into_iter().filter(|(key, _)| bounds.contains(key)));
         assert_eq!(ready(count(store, root, &range)), Ok(expected.len() as u64));
         assert_eq!(ready(get(store, root, &range.start)), Ok(model.get(&range.start).cloned()));
@@ -155,7 +157,8 @@ impl Actor {
             assert_eq!(store.rows(root, range.clone(), order).as_ref(), Ok(&expected));
             expected.reverse();
         }
-        let (mut stored, mut shapes) = (TableRoot::default(), BTreeMap::new());
+        let mut stored = TableRoot::default();
+        let mut shapes = BTreeMap::new();
         stored.tree.clone_from(&root.tree);
         for (_, row) in store.rows(&stored, KeyRange::default(), Order::Ascending).unwrap() {
             *shapes.entry(row.shape.hash()).or_default() += 1;

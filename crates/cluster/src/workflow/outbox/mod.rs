@@ -125,7 +125,8 @@ impl Outbox {
 
     /// Returns the requests to send now.
     pub fn poll(&mut self, record: &WorkflowRecord, sender: &Arc<str>, committed: u64, now: Time) -> Vec<Attempt> {
-        let (mut attempts, mut lanes) = (Vec::<Attempt>::new(), HashMap::<&Address, Lane>::new());
+        let mut attempts = Vec::<Attempt>::new();
+        let mut lanes = HashMap::<&Address, Lane>::new();
         let is_urgent = record.is_deleting || self.pressure() >= Pressure::High;
         let is_blocked = self.was_refused && (record.is_deleting || self.pressure() == Pressure::Overfull);
         let fill = is_blocked.then(|| self.fill());
@@ -157,7 +158,8 @@ impl Outbox {
             let has_room = has_turn && in_flight < DELIVERIES_IN_FLIGHT_MAX;
             lane.is_previous_new = is_due && is_next && has_room && !progress.awaits_announcement();
             if lane.is_previous_new {
-                (progress.stage, in_flight) = (Stage::InFlight, in_flight + 1);
+                progress.stage = Stage::InFlight;
+                in_flight += 1;
                 let shape = record.shapes.get(&message.value.fingerprint).cloned().unwrap_or_default();
                 let message = SentMessage { message: message.clone(), shape };
                 let request = request(progress, (sender.clone(), *id, lane.previous), message, fill);
@@ -178,7 +180,8 @@ impl Outbox {
     /// Returns the deliveries that may be sent again after a timeout. They take turns in half of the window, because they would
     /// otherwise occupy all of it. Each is the first one for its receiver, because only those back off.
     fn next_after_timeouts(&self, now: Time) -> Vec<DeliveryId> {
-        let (mut places, mut due) = (DELIVERIES_IN_FLIGHT_MAX / 2, Vec::new());
+        let mut places = DELIVERIES_IN_FLIGHT_MAX / 2;
+        let mut due = Vec::new();
         for (id, progress) in self.progress.iter().filter(|(_, progress)| progress.has_timed_out) {
             match progress.stage {
                 Stage::InFlight => places = places.saturating_sub(1),
@@ -244,7 +247,9 @@ impl Outbox {
     fn finish(&mut self, record: &mut WorkflowRecord, id: DeliveryId, has_receipt: bool, version: u64) {
         let Some(delivery) = record.outbox.get_mut(&id) else { return };
         self.bytes -= delivery.message.take().as_ref().map_or(0, size_of_message);
-        (delivery.failures, delivery.error, delivery.unfinished_attempts) = (0, None, 0);
+        delivery.failures = 0;
+        delivery.error = None;
+        delivery.unfinished_attempts = 0;
         delivery.has_hook_failed = false;
         if has_receipt {
             let needs = if planted::is(Fault::ReleaseBeforeSave) { 0 } else { version };
@@ -253,7 +258,8 @@ impl Outbox {
             record.outbox.remove(&id);
             self.progress.remove(&id);
             if !record.is_delivering() {
-                (self.was_refused, self.growth) = (false, Growth::default());
+                self.was_refused = false;
+                self.growth = Growth::default();
             }
         }
     }
@@ -271,7 +277,8 @@ fn request(
         Some(fill) => (Form::Blocked, WorkflowRequest::DeliverBlocked { sender, id, previous, message, fill }),
         None => (Form::Plain, WorkflowRequest::Deliver { sender, id, previous, message }),
     };
-    (progress.form, progress.has_followed) = (form, previous.is_some());
+    progress.form = form;
+    progress.has_followed = previous.is_some();
     request
 }
 

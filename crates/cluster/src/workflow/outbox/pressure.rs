@@ -94,7 +94,8 @@ impl Outbox {
     }
 
     pub(super) fn note_growth(&mut self, delivery: &Delivery) {
-        let (is_full, growth) = (self.fill() + weight(delivery) >= scaled(OUTBOX_DELIVERIES), &mut self.growth);
+        let is_full = self.fill() + weight(delivery) >= scaled(OUTBOX_DELIVERIES);
+        let growth = &mut self.growth;
         growth.credit = growth.credit.saturating_sub(weight(delivery));
         if let Some((message_type, added)) = growth.running.as_mut().filter(|_| is_full) {
             *added += weight(delivery);

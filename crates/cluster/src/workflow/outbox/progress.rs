@@ -63,7 +63,8 @@ impl Progress {
         self.stage = Stage::Ready;
         self.is_recalled &= self.form != Form::Recall;
         if failure.may_have_run && delivery.message.is_some() {
-            (delivery.is_in_doubt, self.in_doubt_since) = (true, Some(now));
+            delivery.is_in_doubt = true;
+            self.in_doubt_since = Some(now);
         }
         if delivery.message.is_some() && self.is_final(delivery, failure, now) {
             // A durable actor is not deleted while it has a receipt (WF-6), so it has not run the delivery.
@@ -101,7 +102,7 @@ impl Progress {
         self.has_timed_out = *reason == Reason::Deadline && delivery.message.is_some();
         self.is_refused = matches!(reason, Reason::Full | Reason::ActorStopped);
         delivery.has_hook_failed = false;
-        (delivery.failures, delivery.error) =
-            (delivery.failures.saturating_add(1), Some(WorkflowRecord::shorten(text)));
+        delivery.failures = delivery.failures.saturating_add(1);
+        delivery.error = Some(WorkflowRecord::shorten(text));
     }
 }

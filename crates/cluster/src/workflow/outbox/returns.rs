@@ -88,7 +88,8 @@ pub fn take_rejected(record: &mut WorkflowRecord) -> Option<ReturnedDelivery> {
 pub fn fail_returned_hook(record: &mut WorkflowRecord, id: DeliveryId, error: &str) {
     if let Some(delivery) = record.outbox.get_mut(&id) {
         let error = format!("it was rejected, and the sender's `returned` hook has failed: {error}");
-        (delivery.error, delivery.has_hook_failed) = (Some(WorkflowRecord::shorten(&error)), true);
+        delivery.error = Some(WorkflowRecord::shorten(&error));
+        delivery.has_hook_failed = true;
         delivery.failures = delivery.failures.saturating_add(1);
     }
 }

@@ -36,7 +36,8 @@ impl Outbox {
         let entries = record.outbox.iter_mut().zip(self.progress.values_mut());
         for ((id, delivery), progress) in entries.filter(|((_, delivery), _)| delivery.message.is_some()) {
             if has_crashed.get(&delivery.to).is_none_or(|has_crashed| *has_crashed) {
-                (progress.suspicion, progress.not_before) = (Suspicion::Early, now + delay(*id, delivery));
+                progress.suspicion = Suspicion::Early;
+                progress.not_before = now + delay(*id, delivery);
             }
             has_crashed.entry(delivery.to.clone()).or_insert(delivery.unfinished_attempts > 0);
             explain(delivery);
@@ -50,7 +51,8 @@ impl Outbox {
         if self.progress.values().all(|progress| progress.suspicion == Suspicion::None) {
             return false;
         }
-        let (mut receivers, mut has_changed) = (HashSet::new(), false);
+        let mut receivers = HashSet::new();
+        let mut has_changed = false;
         let entries = record.outbox.values_mut().zip(self.progress.values_mut());
         for (delivery, progress) in entries.filter(|(delivery, _)| delivery.message.is_some()) {
             let is_first = receivers.insert(delivery.to.clone());
@@ -63,7 +65,9 @@ impl Outbox {
             if progress.suspicion == Suspicion::Late && is_first && progress.not_before <= now && !progress.is_recalled
             {
                 delivery.unfinished_attempts = delivery.unfinished_attempts.saturating_add(1);
-                (progress.suspicion, progress.needs, has_changed) = (Suspicion::Announced, version, true);
+                progress.suspicion = Suspicion::Announced;
+                progress.needs = version;
+                has_changed = true;
             }
         }
         has_changed

@@ -168,7 +168,8 @@ impl Tasks {
         if kind == ErrorKind::Temporary && task.failures < limit {
             return postpone(task, &text, now);
         }
-        (task.error, task.outcome) = (Some(text.clone()), Some(TaskOutcome::Failed(text.clone())));
+        task.error = Some(text.clone());
+        task.outcome = Some(TaskOutcome::Failed(text.clone()));
         self.ready.push_back((key, TaskOutcome::Failed(text)));
     }
 
@@ -257,7 +258,8 @@ fn keep(record: &mut WorkflowRecord, EndedTask { key, task, outcome }: EndedTask
 
 /// The delay is up to a quarter shorter, depending on the id, so that the tasks that have failed together are not retried together.
 fn postpone(task: &mut StoredTask, error: &str, now: UnixMillis) {
-    (task.delays, task.crashes) = (task.delays.saturating_add(1), 0);
+    task.delays = task.delays.saturating_add(1);
+    task.crashes = 0;
     let delay = backoff(RETRY_DELAY, task.delays, RETRY_DELAY_MAX);
     task.retry_at = Some(after(now, delay - delay * u32::from(task.id.0 as u8) / 1024));
     task.error = Some(WorkflowRecord::shorten(error));

@@ -81,7 +81,8 @@ impl Sender {
 
     /// Makes one of the deliveries of a handler, which have this size together.
     fn deliver_among(&mut self, to: &str, bytes: usize) {
-        (self.sent, self.version) = (self.sent + 1, self.version + 1);
+        self.sent += 1;
+        self.version += 1;
         match self.outbox.overflows_with(bytes) {
             true => self.outbox.add_to_backlog(&mut self.record, delivery(to, message(self.sent)), self.epoch),
             false => self.outbox.add(&mut self.record, delivery(to, message(self.sent)), self.epoch, self.version),
@@ -91,12 +92,14 @@ impl Sender {
     fn commit(&mut self) {
         self.version += 1;
         self.stored.write(&mut self.outbox, &mut Receipts::default());
-        (self.saved, self.committed) = ((self.record.clone(), self.sent, self.returned.clone()), self.version);
+        self.saved = (self.record.clone(), self.sent, self.returned.clone());
+        self.committed = self.version;
     }
 
     fn restart(&mut self) {
         (self.record, self.sent, self.returned) = self.saved.clone();
-        (self.outbox, self.epoch) = (self.stored.load(&mut self.record, self.now).0, self.epoch + 1);
+        self.outbox = self.stored.load(&mut self.record, self.now).0;
+        self.epoch += 1;
     }
 
     fn poll(&mut self) -> Vec<Attempt> {
@@ -251,7 +254,8 @@ proptest! {
 
 #[test]
 fn deliveries_overlap_only_after_the_receiver_has_shown_a_receipt() {
-    let (mut sender, mut receiver) = (Sender::default(), Receiver::default());
+    let mut sender = Sender::default();
+    let mut receiver = Receiver::default();
     (0..200).for_each(|_| sender.deliver("r"));
     assert_eq!(sender.poll(), [], "nothing is committed");
     sender.commit();
@@ -312,7 +316,8 @@ fn crashes_of_the_tenth(sender: &mut Sender, receiver: &mut Receiver, ends_sende
 #[test]
 fn a_delivery_that_crashes_its_process_is_found_slowed_down_and_can_be_returned() {
     for ends_sender in [false, true] {
-        let (mut sender, mut receiver) = (Sender::default(), Receiver::default());
+        let mut sender = Sender::default();
+        let mut receiver = Receiver::default();
         let crashes = crashes_of_the_tenth(&mut sender, &mut receiver, ends_sender);
         assert!(ends_sender || crashes.iter().filter(|second| **second < 5).count() <= 3, "{crashes:?}");
         let later = Vec::from_iter(crashes.iter().filter(|second| **second > 120));
@@ -391,7 +396,8 @@ fn a_rejection_without_a_receipt_says_nothing_about_an_earlier_attempt() {
         sender.deliver("r");
         sender.commit();
         sender.restart();
-        let (attempt, rejection) = (sender.poll().remove(0), Some(Rejection::new(Reason::Decode, "no", false)));
+        let attempt = sender.poll().remove(0);
+        let rejection = Some(Rejection::new(Reason::Decode, "no", false));
         sender.answer(&attempt, &Ok(WorkflowReply::Delivered { has_receipt, rejection }));
         assert_eq!(sender.outbox.take_returned(&mut sender.record, 9).unwrap().rejection.may_have_run, !has_receipt);
     }
@@ -412,7 +418,8 @@ fn an_outbox_fills_up_by_count_or_by_size() {
 #[test]
 fn a_full_outbox_drains_through_a_full_window_and_has_room_again() {
     for (count, bytes) in [(OUTBOX_DELIVERIES, 1), (128, OUTBOX_BYTES / 128)] {
-        let (mut sender, mut receiver) = (Sender::default(), Receiver::default());
+        let mut sender = Sender::default();
+        let mut receiver = Receiver::default();
         for number in 0..count as u64 {
             let value = StoredValue { fingerprint: 1, bytes: vec![0; bytes].into() };
             sender.outbox.add(&mut sender.record, delivery("r", StoredMessage { value, ..message(number) }), 0, 1);
@@ -434,7 +441,8 @@ fn a_full_outbox_drains_through_a_full_window_and_has_room_again() {
 
 #[test]
 fn receipts_are_bounded_recognize_repeats_when_full_and_make_room_again() {
-    let (mut receiver, name) = (Receiver::default(), |number: usize| Arc::from(format!("{number:500}")));
+    let mut receiver = Receiver::default();
+    let name = |number: usize| Arc::from(format!("{number:500}"));
     let count = (0..).find(|number| receiver.take_in_doubt(&name(*number), 1) == Admission::Full).unwrap();
     assert_eq!(count, RECEIPTS_BYTES_MAX.div_ceil(520));
     assert_eq!(receiver.take_in_doubt(&name(0), 1), Admission::Repeat(None));
@@ -444,7 +452,8 @@ fn receipts_are_bounded_recognize_repeats_when_full_and_make_room_again() {
 
 #[test]
 fn the_deliveries_in_doubt_leave_one_mark_for_each_sender() {
-    let (mut receiver, senders) = (Receiver::default(), Vec::from_iter((0..3000).map(|n| format!("s/{n}").into())));
+    let mut receiver = Receiver::default();
+    let senders = Vec::from_iter((0..3000).map(|n| format!("s/{n}").into()));
     for number in 1..=20 {
         assert!(senders.iter().all(|sender| receiver.take_in_doubt(sender, number) == Admission::New));
     }

@@ -25,7 +25,8 @@ fn round(sender: &mut Sender, receivers: &mut BTreeMap<String, Receiver>, down: 
 
 #[test]
 fn a_backlog_drains_through_a_small_record_and_a_restart_puts_only_that_in_doubt() {
-    let (mut sender, mut receivers) = (with_backlog((0..3000).map(|key| key.to_string())), BTreeMap::new());
+    let mut sender = with_backlog((0..3000).map(|key| key.to_string()));
+    let mut receivers = BTreeMap::new();
     for number in 0..80 {
         round(&mut sender, &mut receivers, "none");
         assert!(sender.record.outbox.len() <= OUTBOX_DELIVERIES);
@@ -41,7 +42,8 @@ fn a_backlog_drains_through_a_small_record_and_a_restart_puts_only_that_in_doubt
 #[test]
 fn stalled_receivers_delay_no_other_and_get_their_deliveries_in_order_later() {
     let names = (0..3000).map(|number| format!("down/{}", number / 1000)).chain(["up".to_owned()]);
-    let (mut sender, mut receivers) = (with_backlog(names), BTreeMap::new());
+    let mut sender = with_backlog(names);
+    let mut receivers = BTreeMap::new();
     (0..20).for_each(|_| round(&mut sender, &mut receivers, "down"));
     assert_eq!(receivers["up"].effects, [3001]);
     assert!(sender.record.outbox.len() < 2 * OUTBOX_DELIVERIES);

@@ -275,7 +275,8 @@ async fn run(
     match kind {
         MeasuredKind::TellText(bytes) => fields["bytes"] = bytes.into(),
         MeasuredKind::AskBeside { holders, computes } => {
-            (fields["holders"], fields["computes"]) = (holders.into(), computes.into());
+            fields["holders"] = holders.into();
+            fields["computes"] = computes.into();
         }
         // The cluster chooses the hosts of durable actors.
         MeasuredKind::Change | MeasuredKind::Wake | MeasuredKind::StartNew => fields = json!({ "ms": ms }),

@@ -113,7 +113,9 @@ impl Figure {
             None => (String::new(), ""),
         };
         let spread = format!("{} … {}", show(self.min()), show(self.max()));
-        let (path, metric, runs) = (self.path.clone(), self.metric.clone(), self.runs.to_string());
+        let path = self.path.clone();
+        let metric = self.metric.clone();
+        let runs = self.runs.to_string();
         vec![path, metric, show(self.value()), target, verdict.to_owned(), spread, runs]
     }
 }
@@ -206,7 +208,8 @@ mod tests {
     #[test]
     fn an_earlier_run_is_parsed_and_compared() {
         let folder = tempfile::tempdir().expect("a folder");
-        let (file, earlier) = (folder.path().join("before.json"), Figure::of("host.ask", "p50", "µs", vec![80.0]));
+        let file = folder.path().join("before.json");
+        let earlier = Figure::of("host.ask", "p50", "µs", vec![80.0]);
         std::fs::write(&file, format!("\u{feff}{}", Value::Array(vec![earlier.json()]))).expect("written");
         let now = Figure::of("host.ask", "p50", "µs", vec![60.0]);
         assert_eq!(now.beside(&read(&file).expect("as written")), ["80.0 µs", "-25 %"]);

@@ -33,7 +33,9 @@ fn with_rate(metric: Metric) -> Vec<Figure> {
     if metric.metric != "hop" {
         return vec![metric.into()];
     }
-    let (value, min, max) = (1e9 / metric.value, 1e9 / metric.max, 1e9 / metric.min);
+    let value = 1e9 / metric.value;
+    let min = 1e9 / metric.max;
+    let max = 1e9 / metric.min;
     let rate = Metric { metric: "rate", unit: "1/s", value, min, max, ..metric.clone() };
     vec![metric.into(), rate.into()]
 }

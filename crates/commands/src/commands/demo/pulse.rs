@@ -52,7 +52,8 @@ async fn visit(urls: Vec<String>, questions: Vec<String>, stop: Arc<AtomicBool>)
         if stop.load(Ordering::Relaxed) {
             break;
         }
-        let (writer, reader) = (turn % urls.len(), (turn + 1) % urls.len());
+        let writer = turn % urls.len();
+        let reader = (turn + 1) % urls.len();
         let question = &questions[turn * 7 % questions.len()];
         let asked = Instant::now();
         // A request for a poll without responses also counts.

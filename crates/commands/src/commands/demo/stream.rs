@@ -113,7 +113,9 @@ fn add(poll: &mut Analytics, response: &Response) {
 
 /// Returns whether every count of `seen` lies between those of `least` and `most`.
 pub(super) fn is_between(least: &Analytics, seen: &Analytics, most: &Analytics) -> bool {
-    let (least, seen, most) = (counts(least), counts(seen), counts(most));
+    let least = counts(least);
+    let seen = counts(seen);
+    let most = counts(most);
     let of = |counts: &Counts<'_>, which| counts.get(which).copied().unwrap_or(0);
     most.keys().chain(seen.keys()).all(|which| (of(&least, which)..=of(&most, which)).contains(&of(&seen, which)))
 }

@@ -23,7 +23,8 @@ pub(super) enum Outcome {
 
 /// Runs `odeon deploy`, and shows its output without the progress of each host.
 pub(super) async fn run_deploy(words: &[String], worker_args: &[String]) -> io::Result<Outcome> {
-    let (mut command, mut worst) = (Command::new(std::env::current_exe()?), Outcome::Failed);
+    let mut command = Command::new(std::env::current_exe()?);
+    let mut worst = Outcome::Failed;
     // The next `odeon dev` clears that directory, including the files of an interrupted bundler.
     command.args(words).arg("--").args(worker_args).env("TMPDIR", temporary_directory());
     let show = |line: String| {

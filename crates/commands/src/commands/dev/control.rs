@@ -48,7 +48,8 @@ impl Request {
             write(&mut stream, &self).await?;
             read(&mut stream).await
         };
-        let (host, done) = (self.host(), if matches!(self, Self::Kill(_)) { "killed" } else { "restarted" });
+        let host = self.host();
+        let done = if matches!(self, Self::Kill(_)) { "killed" } else { "restarted" };
         match exchange.await {
             Ok(Reply::Done(_)) if as_json => output::json(&json!({ done: host })),
             Ok(Reply::Done(text)) => output::line(text),

@@ -93,7 +93,9 @@ impl Watched {
         if self.attempted != Snapshot::default() && self.program.path.exists() {
             output::note(format!("{name}: {} has changed", changed.display()));
         }
-        (self.attempted, self.attempts, self.has_reported_waiting) = (sources, self.attempts + 1, false);
+        self.attempted = sources;
+        self.attempts += 1;
+        self.has_reported_waiting = false;
         self.known_hosts.extend(agents.iter().map(|(host, _)| host.clone()));
         let result = self.deploy(host).await;
         let mut stopped = self.take_stopped_host(hosts).await;

@@ -27,7 +27,9 @@ pub(super) struct Snapshot {
 impl Snapshot {
     /// Scans files and folders. It skips those that cannot be read, because an editor may be replacing them.
     pub(super) fn of(roots: &[PathBuf]) -> Self {
-        let (mut snapshot, mut unread, mut entries) = (Self::default(), VecDeque::from(roots.to_vec()), 0);
+        let mut snapshot = Self::default();
+        let mut unread = VecDeque::from(roots.to_vec());
+        let mut entries = 0;
         while let Some(path) = unread.pop_front() {
             let Ok(found) = fs::metadata(&path) else { continue };
             if found.is_dir() && !FOLDER_MARKERS.iter().any(|marker| path.join(marker).exists()) {
@@ -73,7 +75,8 @@ mod tests {
         let folder = tempfile::tempdir().unwrap();
         let roots = [folder.path().to_owned(), folder.path().join("target/worker")];
         let is_noticed = |name: &str, text: Option<&str>| {
-            let (before, path) = (Snapshot::of(&roots), folder.path().join(name));
+            let before = Snapshot::of(&roots);
+            let path = folder.path().join(name);
             fs::create_dir_all(path.parent().unwrap()).unwrap();
             text.map_or_else(|| fs::remove_file(&path), |text| fs::write(&path, text)).unwrap();
             Snapshot::of(&roots).difference(&before) == Some(&path)

@@ -39,7 +39,8 @@ fn agent(failure: &CommandFailure, socket: &Path) -> Finding {
 /// Checks the port that an agent would bind, and the buffers that its socket would get.
 fn port(address: SocketAddr) -> Vec<Finding> {
     let what = "udp";
-    let (port, other) = (address.port(), SocketAddr::new(address.ip(), 0));
+    let port = address.port();
+    let other = SocketAddr::new(address.ip(), 0);
     let mut findings = match try_socket(address) {
         Ok(_) => vec![Finding::good(what, format!("port {port} is free for an agent"))],
         Err(error) if error.kind() == io::ErrorKind::AddrInUse => vec![Finding::look(
@@ -65,7 +66,8 @@ fn port(address: SocketAddr) -> Vec<Finding> {
 
 /// Checks the folder that contains the agent's socket, which by default is the data directory.
 async fn data(path: &Path) -> Vec<Finding> {
-    let (what, shown) = ("data directory", path.display());
+    let what = "data directory";
+    let shown = path.display();
     match path.try_exists() {
         Ok(true) => machine::disk(&doctor::disk(path.to_owned(), doctor::DiskTurn::default()).await),
         Ok(false) => {

@@ -151,7 +151,8 @@ fn seen(host: &HostReport) -> String {
 
 /// Checks that other hosts can dial this host's advertised address.
 fn advertised(facts: &DoctorFacts) -> Finding {
-    let (what, address) = ("advertised address", &facts.address);
+    let what = "advertised address";
+    let address = &facts.address;
     let tried: Vec<&DialBack> = facts.dialled_back.iter().filter(|dial| dial.address.is_some()).collect();
     let failed: Vec<String> = tried
         .iter()
@@ -183,7 +184,8 @@ fn database(facts: &DoctorFacts) -> Option<Finding> {
 }
 
 fn unsaved(of: &odeon_protocol::state::UnsavedStates) -> Finding {
-    let (count, since) = (many(of.count as usize, "actor"), crate::output::span(of.seconds));
+    let count = many(of.count as usize, "actor");
+    let since = crate::output::span(of.seconds);
     Finding::look("unsaved states", format!("{count} of type {} not saved for {since}: {}", of.type_name, of.why))
 }
 
@@ -227,7 +229,8 @@ fn states(hosts: &[String]) -> Option<Finding> {
 fn distance(hosts: &[HostReport]) -> Option<Finding> {
     let far = hosts.iter().filter_map(|host| Some((host, host.clock?.round_trip_us)));
     let (host, longest) = far.max_by_key(|(_, round_trip)| *round_trip)?;
-    let (name, ms) = (&host.name, longest as f64 / 1e3);
+    let name = &host.name;
+    let ms = longest as f64 / 1e3;
     if longest <= FAR_US {
         return Some(Finding::good("distance", format!("{ms:.1} ms round-trip time to {name}, the farthest host")));
     }

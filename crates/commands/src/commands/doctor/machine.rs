@@ -74,7 +74,8 @@ pub(super) fn disk(disk: &DiskReport) -> Vec<Finding> {
 }
 
 fn data_directory(disk: &DiskReport) -> Finding {
-    let (what, path) = ("data directory", disk.path.display());
+    let what = "data directory";
+    let path = disk.path.display();
     if let Some(why) = &disk.failed {
         return Finding::look(
             what,

@@ -57,7 +57,8 @@ impl Template {
 }
 
 pub(crate) fn run(NewArgs { name: path, python, odeon }: &NewArgs, as_json: bool) -> CommandOutcome {
-    let (name, odeon) = (project_name(path)?, odeon.as_deref());
+    let name = project_name(path)?;
+    let odeon = odeon.as_deref();
     let mut template = if *python { python::template(name, odeon) } else { rust::template(name, odeon) }?;
     template.values.push(("name", name.to_owned()));
     create_directory(path)?;

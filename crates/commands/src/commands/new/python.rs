@@ -59,7 +59,8 @@ struct Commit {
 }
 
 pub(super) fn template(name: &str, odeon: Option<&str>) -> Result<Template, CommandFailure> {
-    let (Installation { minor, reserved, origin }, module) = (inspect()?, name.replace('-', "_"));
+    let Installation { minor, reserved, origin } = inspect()?;
+    let module = name.replace('-', "_");
     if reserved.contains(&module) || IMPORTED.split(' ').any(|package| package == module) {
         let text = format!("new: Python or a dependency already uses the name `{module}`. Choose another name");
         return Err(CommandFailure::usage(text));

@@ -121,8 +121,11 @@ impl KnownNames {
 /// Checks the whole file, and returns the number of its states.
 fn check(source: &Source<'_>, known: &KnownNames, partial: bool) -> Result<u64, CommandFailure> {
     let Source { file, input, .. } = source;
-    let (mut seen, mut counted, mut needs_count) = (BTreeSet::new(), None, false);
-    let (mut found_rows, mut counted_rows) = (0, 0_u64);
+    let mut seen = BTreeSet::new();
+    let mut counted = None;
+    let mut needs_count = false;
+    let mut found_rows = 0;
+    let mut counted_rows = 0_u64;
     let mut has_any_table = false;
     for line in lines(file, input) {
         match line? {
@@ -232,7 +235,11 @@ pub(crate) async fn import(client: &AgentClient, file: &Path, options: ImportOpt
 }
 
 async fn store(client: &AgentClient, source: &Source<'_>, total: u64, replace: bool, as_json: bool) -> CommandOutcome {
-    let (mut in_flight, mut bytes, mut count, mut unnamed, mut reported) = (JoinSet::new(), 0, 0, 0, Instant::now());
+    let mut in_flight = JoinSet::new();
+    let mut bytes = 0;
+    let mut count = 0;
+    let mut unnamed = 0;
+    let mut reported = Instant::now();
     let mut lines = lines(source.file, &source.input).peekable();
     let interrupted = |number, count, CommandFailure { code, text, .. }| {
         let text = format!(
@@ -248,7 +255,8 @@ async fn store(client: &AgentClient, source: &Source<'_>, total: u64, replace: b
             if let (number, Line::State(state, _)) = line? {
                 let state = with_rows(client, ImportedState { replace, ..state }, &mut lines).await;
                 let state = state.map_err(|failure| interrupted(number, count, failure))?;
-                let (client, size) = (client.clone(), state.state.len());
+                let client = client.clone();
+                let size = state.state.len();
                 bytes += size;
                 let import = request::ImportState(state);
                 in_flight.spawn(async move { (number, size, client.call(import).await) });
@@ -256,7 +264,9 @@ async fn store(client: &AgentClient, source: &Source<'_>, total: u64, replace: b
         } else if let Some(done) = in_flight.join_next().await {
             let (number, size, done) = done.map_err(CommandFailure::failed)?;
             let done = done.map_err(|failure| interrupted(number, count, failure))?;
-            (bytes, count, unnamed) = (bytes - size, count + 1, unnamed + u64::from(!done.named));
+            bytes -= size;
+            count += 1;
+            unnamed += u64::from(!done.named);
         }
         if reported.elapsed() >= PROGRESS_INTERVAL {
             output::note(format!("{count} of {total} states imported"));

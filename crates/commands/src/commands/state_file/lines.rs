@@ -88,7 +88,8 @@ fn parse(line: &str, last: &mut LastState) -> Result<Line, LineError> {
         let (key, row) = last.tables[index].1.parse(&entry)?;
         return Ok(Line::Row(Some((index, key, row))));
     }
-    let (name, type_name) = (text("name")?, text("type")?);
+    let name = text("name")?;
+    let type_name = text("type")?;
     let state = state_from_json(&entry["fields"], &entry["shapes"])
         .map_err(|error| LineError::State { name: name.clone(), error })?;
     check_name(&name)?;
@@ -112,7 +113,8 @@ pub(super) fn lines<'a>(
     file: &'a Path,
     mut input: &'a File,
 ) -> impl Iterator<Item = Result<(usize, Line), CommandFailure>> {
-    let (rewound, mut last) = (input.rewind().err().map(Err), LastState::default());
+    let rewound = input.rewind().err().map(Err);
+    let mut last = LastState::default();
     (1..).zip(rewound.into_iter().chain(BufReader::new(input).lines())).filter_map(move |(number, line)| {
         let at = |why: &dyn Display| wrong(file, format_args!("line {number}: {why}. Nothing was imported"));
         match line.as_deref().map(|line| line.trim_start_matches('\u{feff}').trim()) {

@@ -28,7 +28,8 @@ const REMEDY: &str = "Restore a backup. To continue without those rows, run `ode
 pub(super) fn pages_of(client: &AgentClient, name: &str, type_name: &str, cut: Option<u64>) -> Pages {
     let client = client.clone();
     let send = move |request: PageRequest| {
-        let (client, request) = (client.clone(), request::Pages { request: hex(&encode(&request)), cut });
+        let client = client.clone();
+        let request = request::Pages { request: hex(&encode(&request)), cut };
         boxed(async move {
             let pages = client.call(request).await.map_err(|failure| Refusal::new(Reason::Failed, failure.text))?;
             Ok(pages.into_iter().map(|page| Some(unhex(&page?)?.into())).collect())
@@ -67,9 +68,11 @@ pub(super) async fn print_rows(
     limit: usize,
     as_json: bool,
 ) -> CommandOutcome {
-    let (mut rows, mut after) = (Vec::new(), after.map(str::to_owned));
+    let mut rows = Vec::new();
+    let mut after = after.map(str::to_owned);
     loop {
-        let (name, table) = (target.to_owned(), table.map(str::to_owned));
+        let name = target.to_owned();
+        let table = table.map(str::to_owned);
         let page = client.call(request::Rows { name, table, after, limit: Some(limit - rows.len()) }).await?;
         rows.extend(page.items);
         after = page.next;
@@ -100,7 +103,8 @@ struct Checked {
 }
 
 async fn walk_all(client: &AgentClient) -> Result<Checked, CommandFailure> {
-    let (mut owners, mut checked) = (Vec::new(), Checked::default());
+    let mut owners = Vec::new();
+    let mut checked = Checked::default();
     state::each(client, true, |stored| {
         owners.extend(has_any(&stored).then_some(stored.name));
         Ok(())
@@ -111,7 +115,8 @@ async fn walk_all(client: &AgentClient) -> Result<Checked, CommandFailure> {
         for table in read(&pages).await?.unwrap_or_default().0 {
             let walked = TableWalk::new(&pages, &table, KeyRange::default()).check().await;
             let (rows, lost) = walked.map_err(|error| failure(&pages, &table, &error))?;
-            (checked.tables, checked.rows) = (checked.tables + 1, checked.rows + rows);
+            checked.tables += 1;
+            checked.rows += rows;
             checked.lost.extend(lost.iter().map(|damage| describe(&pages, &table, damage)));
         }
     }

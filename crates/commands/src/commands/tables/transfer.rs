@@ -39,7 +39,8 @@ pub(crate) async fn export_rows(
     lost_rows: LostRows,
     mut write: impl FnMut(Value) -> CommandOutcome,
 ) -> CommandOutcome {
-    let (format, mut walk) = (RowFormat::new(table), TableWalk::new(pages, table, KeyRange::default()));
+    let format = RowFormat::new(table);
+    let mut walk = TableWalk::new(pages, table, KeyRange::default());
     loop {
         let rows = match walk.next_rows().await {
             Ok(rows) if rows.is_empty() => return Ok(()),
@@ -71,7 +72,9 @@ async fn export_older_rows(
     keys: KeyRange,
     mut write: impl FnMut(Value) -> CommandOutcome,
 ) -> CommandOutcome {
-    let (format, mut cursor, mut count) = (RowFormat::new(table), Cursor::new(&table.root, keys, Order::Ascending), 0);
+    let format = RowFormat::new(table);
+    let mut cursor = Cursor::new(&table.root, keys, Order::Ascending);
+    let mut count = 0;
     loop {
         let rows = match cursor.next_rows(&AnyVersion(pages)).await {
             Ok(Some(rows)) => rows,
@@ -98,7 +101,8 @@ pub(crate) async fn import_rows(
     let mut state = unhex(&imported.state).unwrap_or_default();
     let tables = StoredTable::all(&state).map_err(CommandFailure::failed)?;
     let epoch = client.call(request::BeginImport(imported.clone())).await?;
-    let (pages, mut builders) = (pages_of(client, &imported.name, &imported.type_name, None), BTreeMap::new());
+    let pages = pages_of(client, &imported.name, &imported.type_name, None);
+    let mut builders = BTreeMap::new();
     for (index, key, row) in rows {
         let builder =
             builders.entry(index).or_insert_with(|| TableBuilder::new(TableId { epoch, number: index as u64 }));

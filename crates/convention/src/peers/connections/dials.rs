@@ -76,7 +76,8 @@ impl PeerConnections {
         let dialled = async {
             let turn = way.dialling.clone().lock_owned().await;
             let stopping = || CallError::Unreachable { node, why: STOPPING.into() };
-            let (this, way) = (self.this.upgrade().ok_or_else(stopping)?, way.clone());
+            let this = self.this.upgrade().ok_or_else(stopping)?;
+            let way = way.clone();
             let dial = self.runtime.spawn(boxed(async move { this.dial_control(node, &way, turn).await }));
             dial.await.map_err(|_| stopping())?
         };
@@ -126,7 +127,8 @@ impl PeerConnections {
         let is_quiet =
             kind == ConnectionPurpose::Control && self.home().is_some_and(|home| home.is_rarely_called(node));
         let dialled = self.runtime_of(kind).spawn(boxed(async move {
-            let (mut why, mut refused) = (format!("cannot resolve {address}"), false);
+            let mut why = format!("cannot resolve {address}");
+            let mut refused = false;
             let found = match (lookup_host(&address).await, reached) {
                 (Ok(found), _) => found.filter(|found| Some(*found) != reached).collect(),
                 (Err(_), Some(_)) => Vec::new(),

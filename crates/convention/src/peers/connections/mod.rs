@@ -373,7 +373,8 @@ impl PeerConnections {
         way.refuses.store(false, Ordering::Relaxed);
         let serving = Arc::new(Serving { peers: self.this.clone() });
         let _runtime = self.runtime.enter();
-        let (seen, new) = (connection.seen(), Control::start(connection, serving));
+        let seen = connection.seen();
+        let new = Control::start(connection, serving);
         let mut held = way.control.lock();
         let kept = match held.take().filter(|held| held.connection().is_open()) {
             Some(old) if stays(self.me, node, old.connection().seen(), seen) => {
@@ -480,7 +481,9 @@ impl Serving {
 
 impl ServePeer for Serving {
     fn request(&self, from: &Peer, body: Bytes) -> Answering<Bytes> {
-        let (home, node, address) = (self.home(), from.node, from.address);
+        let home = self.home();
+        let node = from.node;
+        let address = from.address;
         let same = self.peers.upgrade().is_some_and(|peers| peers.recovery.number() == from.recovery);
         let is_voter = may_vote(from.role);
         Box::pin(async move {
@@ -501,7 +504,8 @@ impl ServePeer for Serving {
     }
 
     fn subscribe(&self, from: &Peer, body: Bytes, publisher: Publisher) -> Answering<()> {
-        let (home, node) = (self.home(), from.node);
+        let home = self.home();
+        let node = from.node;
         Box::pin(async move {
             if let (Some(home), Ok(request)) = (home, decode_known::<Request>(&body)) {
                 home.subscribe(node, request, publisher).await;

@@ -155,7 +155,8 @@ async fn a_request_fails_as_soon_as_its_peer_has_restarted() {
     let restart = async {
         sleep(PATIENCE).await;
         assert!(!network.take_sent().is_empty(), "the request is lost");
-        let (identity, address) = (two.endpoint.identity().clone(), ([10, 0, 0, 3], 7400).into());
+        let identity = two.endpoint.identity().clone();
+        let address = ([10, 0, 0, 3], 7400).into();
         let restarted = agent(&network, identity, Boot(2), address, one.listens_on);
         restarted.want(one.me);
         carry(&network).await;

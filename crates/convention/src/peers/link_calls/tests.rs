@@ -6,7 +6,8 @@ const CALLER: NodeId = NodeId(1);
 const SERVER: NodeId = NodeId(2);
 
 fn saves(bytes: usize) -> PeerRequest {
-    let (id, state) = (SaveId { epoch: 1, number: 1 }, Some(vec![0; bytes].into()));
+    let id = SaveId { epoch: 1, number: 1 };
+    let state = Some(vec![0; bytes].into());
     let save = StateSave { name: "a".into(), id, type_name: "t".into(), at: 0, state };
     PeerRequest::States { number: 1, requests: vec![StateRequest::Save(save)] }
 }

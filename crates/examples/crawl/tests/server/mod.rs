@@ -28,7 +28,8 @@ impl TestSite {
         let requests = site.requests.clone();
         thread::spawn(move || {
             for mut stream in listener.incoming().flatten() {
-                let (requests, answer) = (requests.clone(), answer.clone());
+                let requests = requests.clone();
+                let answer = answer.clone();
                 thread::spawn(move || {
                     let head: Vec<_> = BufReader::new(&stream)
                         .lines()

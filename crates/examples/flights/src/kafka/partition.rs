@@ -114,7 +114,9 @@ async fn read(settings: &'static Settings, number: i32, actor: &ActorRef<Partiti
 }
 
 async fn gather(consumer: &StreamConsumer, settings: &Settings, first: i64) -> odeon::Result<Option<Batch>> {
-    let (mut events, mut next, until) = (Vec::new(), None, Instant::now() + GATHER);
+    let mut events = Vec::new();
+    let mut next = None;
+    let until = Instant::now() + GATHER;
     while events.len() < BATCH
         && let Ok(received) = timeout_at(until, consumer.recv()).await
     {
@@ -123,7 +125,8 @@ async fn gather(consumer: &StreamConsumer, settings: &Settings, first: i64) -> o
             KafkaError::MessageConsumption(RDKafkaErrorCode::AutoOffsetReset) => Error::other("its offset is gone"),
             other => Error::other(other),
         })?;
-        let (partition, offset) = (message.partition(), message.offset());
+        let partition = message.partition();
+        let offset = message.offset();
         let time = message.timestamp().to_millis().unwrap_or_default();
         match Flight::from_json(message.payload().unwrap_or_default(), settings.dates) {
             Ok(flight) => events.push(Event { flight, partition: Some(partition), time }),

@@ -11,7 +11,8 @@ use std::io::Write;
 
 #[tokio::main]
 pub(crate) async fn replay(flights: &[Flight], args: &Arguments) -> odeon::Result {
-    let (topic, mut config) = (&args.topic, super::config(args));
+    let topic = &args.topic;
+    let mut config = super::config(args);
     let failed = |error| Error::other(format!("{topic} at {}: {error}", args.brokers));
     for (key, default) in [("enable.idempotence", "true"), ("message.timeout.ms", "15000")] {
         config.set(key, config.get(key).unwrap_or(default).to_owned());
@@ -23,7 +24,8 @@ pub(crate) async fn replay(flights: &[Flight], args: &Arguments) -> odeon::Resul
         let mut sent = Vec::new();
         for flight in batch {
             // Partitioning by flight keeps a flight and its corrections in order.
-            let (key, event) = (format!("{:?}", flight.identity()), serde_json::to_vec(flight).map_err(Error::other)?);
+            let key = format!("{:?}", flight.identity());
+            let event = serde_json::to_vec(flight).map_err(Error::other)?;
             sent.push(
                 producer
                     .send_result(FutureRecord::to(topic).key(&key).payload(&event))

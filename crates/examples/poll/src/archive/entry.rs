@@ -105,8 +105,10 @@ impl Entry {
     /// Returns a future that completes when the archive has committed the current tally.
     fn keep(&self, tally: &Tally, ctx: &Context<Question>) -> impl Future<Output = odeon::Result> + Send + use<> {
         let text = serde_json::to_string(tally).map_err(Error::other);
-        let (question, epoch, total, saved) =
-            (self.question.clone(), ctx.epoch(), tally.total, Arc::clone(&self.saved));
+        let question = self.question.clone();
+        let epoch = ctx.epoch();
+        let total = tally.total;
+        let saved = Arc::clone(&self.saved);
         let archive = ctx.named::<Archive>("archive");
         async move {
             let keep = Keep { question: question.clone(), epoch, total, tally: text? };

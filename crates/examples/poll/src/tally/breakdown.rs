@@ -71,7 +71,8 @@ impl Breakdown {
             if found.is_empty() {
                 let other = self.find(&range, column, OTHER);
                 if !has_room(groups(&self.rows[range], column).count(), !other.is_empty(), limit) {
-                    (text, found) = (OTHER, other);
+                    text = OTHER;
+                    found = other;
                 }
             }
             labels[column] =

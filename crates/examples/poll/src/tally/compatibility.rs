@@ -67,7 +67,8 @@ fn the_schema_is_unchanged() {
 #[test]
 fn the_counts_and_their_json_are_unchanged() {
     for (width, becomes_full) in [(0, false), (250, true)] {
-        let (mut old, mut new) = (OldTally::default(), Tally::default());
+        let mut old = OldTally::default();
+        let mut new = Tally::default();
         for (n, response) in responses(width).enumerate() {
             if n == 300 {
                 new = serde_json::from_str(&json(&old)).unwrap();
@@ -132,7 +133,8 @@ async fn run<A: Actor + Handler<Response> + Handler<AsJson>>(folder: &Path, expe
 
 #[tokio::test]
 async fn a_saved_state_survives_an_upgrade_and_a_rollback() {
-    let (folder, mut expected) = (tempfile::tempdir().unwrap(), OldTally::default());
+    let folder = tempfile::tempdir().unwrap();
+    let mut expected = OldTally::default();
     run::<OldQuestion>(folder.path(), &mut expected).await;
     run::<NewQuestion>(folder.path(), &mut expected).await;
     run::<OldQuestion>(folder.path(), &mut expected).await;

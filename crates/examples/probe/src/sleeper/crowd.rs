@@ -46,7 +46,8 @@ pub struct SleeperCrowd;
 #[actor("probe.sleeper.crowd")]
 impl SleeperCrowd {
     async fn populate(&mut self, keys: Populate, ctx: &mut Context<Self>) -> odeon::Result<f64> {
-        let (began, mut tasks) = (Instant::now(), JoinSet::new());
+        let began = Instant::now();
+        let mut tasks = JoinSet::new();
         for first in (keys.from..keys.until).take(AT_ONCE as usize) {
             let system = ctx.system();
             tasks.spawn(async move {

@@ -29,7 +29,9 @@ impl Controller {
         if !self.here.contains(parent) {
             return reply;
         }
-        let (me, events, creation) = (self.here.node, self.events.clone(), self.children.creations.begin());
+        let me = self.here.node;
+        let events = self.events.clone();
+        let creation = self.children.creations.begin();
         Box::new(move |result| {
             let away = result.as_ref().ok().filter(|placement| {
                 placement.placed.created && placement.place.node != me && !placement.place.is_none()

@@ -185,8 +185,10 @@ mod tests {
 
     #[test]
     fn a_dead_incarnation_loses_its_children_once_and_those_of_a_later_one_stay() {
-        let (mut children, parent) = (Children::default(), place(1, 7));
-        let (old, new) = (place(2, 1), Direct { boot: Boot(2), ..place(2, 1) });
+        let mut children = Children::default();
+        let parent = place(1, 7);
+        let old = place(2, 1);
+        let new = Direct { boot: Boot(2), ..place(2, 1) };
         [old, new].into_iter().for_each(|child| drop(children.placed(parent, Address::Direct(child), child, false)));
         assert_eq!(children.host_dead(NodeId(2), Boot(1)), [end(1)]);
         assert_eq!(children.host_dead(NodeId(2), Boot(1)), []);
@@ -196,9 +198,12 @@ mod tests {
     /// Otherwise its exit would be reported a second time when its host is lost.
     #[test]
     fn a_child_that_ended_before_its_creation_was_answered_is_not_remembered() {
-        let (parent, child, another) = (place(1, 7), Address::Direct(place(2, 1)), Address::Direct(place(2, 2)));
+        let parent = place(1, 7);
+        let child = Address::Direct(place(2, 1));
+        let another = Address::Direct(place(2, 2));
         let mut creations = Creations::default();
-        let (first, second) = (creations.begin(), creations.begin());
+        let first = creations.begin();
+        let second = creations.begin();
         creations.ended(parent, &child);
         assert!(!creations.has_ended(parent, &another) && !creations.has_ended(place(1, 8), &child));
         assert!(creations.has_ended(parent, &child) && !creations.has_ended(parent, &child), "asked once");

@@ -75,8 +75,8 @@ impl Controller {
             RolloutAction::Launch(version) => {
                 let command =
                     WorkerCommand { path: self.parts.builds.path(version.build), args: version.settings.args.clone() };
-                let (python, folder) =
-                    (self.fetches.interpreter(version.build), self.parts.builds.unpacked(version.build));
+                let python = self.fetches.interpreter(version.build);
+                let folder = self.parts.builds.unpacked(version.build);
                 let bundle = python.map(|python| BundleLaunch { python, folder });
                 let launch = WorkerLaunch { name: name.to_owned(), command, version: Some(version.clone()), bundle };
                 let id = self.processes.start_unit(&self.parts.kit, launch, false);
@@ -144,7 +144,9 @@ impl Controller {
             return Census::default();
         };
         let is_own = |record: &ActorRecord| processes.contains(&record.worker);
-        let (me, mut named, mut starting) = (self.here.node, Vec::new(), 0);
+        let me = self.here.node;
+        let mut named = Vec::new();
+        let mut starting = 0;
         let is_replaced = self
             .processes
             .units
@@ -244,7 +246,8 @@ mod tests {
 
     #[test]
     fn only_a_sample_of_the_active_durable_actors_starts_in_the_new_version() {
-        let (mut records, mut processes) = (Records::default(), table());
+        let mut records = Records::default();
+        let mut processes = table();
         let serials = Vec::from_iter((0..STARTED_PER_TYPE as u64 + 2).map(Serial));
         serials.iter().for_each(|serial| records.insert(*serial, record(Some(&format!("a/{}", serial.0)))));
         assert!(split_for_rollout(&records, &processes, &serials).1.is_empty(), "the type is not durable");

@@ -56,7 +56,8 @@ impl Controller {
 
     fn run_review(&self, number: u64, is_retry: bool) {
         let Some(build) = self.processes.gate.schema(number) else { return };
-        let (file, allow_data_loss) = (self.parts.schemas.clone(), self.parts.config.allow_data_loss);
+        let file = self.parts.schemas.clone();
+        let allow_data_loss = self.parts.config.allow_data_loss;
         let trials = self.trials_by(self.processes.gate.process_of(number));
         let review = WorkerReview { cluster: self.reporter.observer(), file, build, trials, allow_data_loss };
         self.begin(self.parts.stop.clone().run_until_cancelled_owned(review.run()), move |controller, result| {

@@ -54,7 +54,9 @@ pub(super) fn start_fetching(parts: &Parts, events: &Arc<Queue<ControllerEvent>>
     let notify = move || enqueue(&events, |controller| controller.reconcile_deployments());
     let fetches =
         Fetches::new(parts.builds.clone(), parts.convention.clone(), parts.interpreters.clone(), notify.clone());
-    let (convention, stop, sweeping) = (parts.convention.clone(), parts.stop.clone(), fetches.clone());
+    let convention = parts.convention.clone();
+    let stop = parts.stop.clone();
+    let sweeping = fetches.clone();
     let background = async move {
         convention.ready().await;
         notify();
@@ -70,8 +72,10 @@ impl Controller {
         if self.evacuation.shutdown.is_some() || !self.parts.convention.is_ready() {
             return;
         }
-        let (directory, me) = (self.parts.convention.directory(Directory::without_secrets), self.here.node);
-        let (needed, fetches) = (directory.needed_builds(), self.fetches.clone());
+        let directory = self.parts.convention.directory(Directory::without_secrets);
+        let me = self.here.node;
+        let needed = directory.needed_builds();
+        let fetches = self.fetches.clone();
         fetches.keep_only(&needed);
         if directory.member(me).is_some_and(|me| me.role == Role::Voter) {
             // Voters keep the builds for hosts that join later, and for a rollback.

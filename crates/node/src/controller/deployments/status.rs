@@ -37,10 +37,11 @@ impl Deployments {
             report[PLANS][name] = json!(review.plan);
             let Some(mut status) = rollout.status(|build| fetches.get(build)) else { continue };
             if is_alone(convention) && status.state != "stopping" {
-                (status.state, status.detail) =
-                    ("waiting", "waiting for a quorum of voters. See `odeon hosts`".to_owned());
+                status.state = "waiting";
+                status.detail = "waiting for a quorum of voters. See `odeon hosts`".to_owned();
             } else if let Some(detail) = self.blocked_retirement(name, rollout, convention, processes) {
-                (status.state, status.detail) = (DeploymentHost::BLOCKED, detail);
+                status.state = DeploymentHost::BLOCKED;
+                status.detail = detail;
             } else if let (Some(progress), "checking") = (&review.progress, status.state) {
                 status.detail = format!("{}: {progress}", status.detail);
             } else if let (Some(stuck), "moving" | "stopping") = (metrics.activity.lock().stuck().next(), status.state)

@@ -215,7 +215,8 @@ mod tests {
 
     #[test]
     fn the_permission_to_discard_applies_only_to_the_command_that_gave_it() {
-        let (mut deployments, directory) = (Deployments::new("h1".to_owned()), Directory::default());
+        let mut deployments = Deployments::new("h1".to_owned());
+        let directory = Directory::default();
         let mut is_discarding = |attempt, discards| {
             deployments.set_discarding("poll".to_owned(), attempt, discards);
             deployments.is_discarding(&directory, "poll")

@@ -27,8 +27,11 @@ impl Controller {
         if self.stopping {
             return Err(AdmissionError::Stopping);
         }
-        let (block, placed_block) = (self.processes.new_block(), self.processes.new_block());
-        let (mut listeners, mut descriptors, mut dedicated) = (Vec::new(), Vec::new(), false);
+        let block = self.processes.new_block();
+        let placed_block = self.processes.new_block();
+        let mut listeners = Vec::new();
+        let mut descriptors = Vec::new();
+        let mut dedicated = false;
         let mut is_staged = false;
         match (hello.role, greeting) {
             (Role::Worker, ProcessGreeting::Worker { unit, .. }) => {
@@ -124,7 +127,9 @@ impl Controller {
         info!(worker = worker.name, id = %shown, pid = worker.pid, types = worker.types.len(), "worker registered");
         let detail = format!("{shown} started on {} with process id {}", self.parts.config.name, worker.pid);
         self.parts.event_log.record(event(EventKind::WorkerStarted, &worker.name, detail));
-        let (types, unit, dedicated) = (worker.types.clone(), worker.unit, worker.dedicated);
+        let types = worker.types.clone();
+        let unit = worker.unit;
+        let dedicated = worker.dedicated;
         if worker.is_attached && self.evacuation.shutdown.is_some() {
             self.parts.router.control(id, &FromAgent::Stop);
         }
@@ -132,7 +137,8 @@ impl Controller {
         tell_lease(&self.parts.router, id, *self.parts.convention.lease().borrow());
         self.deployments.broadcast(&self.processes.process_changed(unit, ProcessState::Running));
         if let Some(unit) = self.processes.units.get_mut(&unit) {
-            (unit.state, unit.why) = (UnitState::Running, None);
+            unit.state = UnitState::Running;
+            unit.why = None;
             unit.crashes.started(now());
             unit.types = types.iter().map(|info| info.name.clone()).collect();
         }
@@ -186,7 +192,8 @@ impl Controller {
         stateless: Vec<String>,
     ) {
         if let Some(worker) = self.processes.workers.get_mut(&process) {
-            (worker.durable, worker.stateless) = (durable, stateless);
+            worker.durable = durable;
+            worker.stateless = stateless;
         }
         self.review_process(process);
     }

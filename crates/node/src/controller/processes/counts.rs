@@ -56,7 +56,8 @@ impl Messages {
         if self.last.len() == ENDED_NAMED {
             self.last.pop_front();
         }
-        let (id, messages) = (process.to_string(), ended_to_json(&reported_counts.counts));
+        let id = process.to_string();
+        let messages = ended_to_json(&reported_counts.counts);
         self.last.push_back(json!({ "id": id, "name": name, "pid": pid, "messages": messages }));
     }
 }
@@ -163,7 +164,8 @@ mod tests {
         }
         assert_eq!((messages.processes, messages.last.len()), (40, ENDED_NAMED));
         assert_eq!((messages.ended.accepted, messages.ended.check()), (180, Ok(())));
-        let (last, sums) = (&messages.last[ENDED_NAMED - 1], ended_to_json(&messages.ended));
+        let last = &messages.last[ENDED_NAMED - 1];
+        let sums = ended_to_json(&messages.ended);
         assert_eq!((&last["pid"], &last["messages"]["unknown"]), (&json!(119), &json!(4)));
         assert_eq!((&sums["unknown"], &sums["returned"]), (&json!(80), &json!({ "full": 40 })));
         assert!(!sums.contains_key("outstanding"));

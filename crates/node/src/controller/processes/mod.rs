@@ -201,7 +201,8 @@ impl WorkerProcess {
 
     fn take_block(&mut self, block: u64) {
         let first = Serial::first_of(block);
-        (self.next, self.last) = (first, Serial(first.0 + Serial::BLOCK - 1));
+        self.next = first;
+        self.last = Serial(first.0 + Serial::BLOCK - 1);
     }
 
     fn is_block_used_up(&self) -> bool {

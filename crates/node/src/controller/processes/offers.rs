@@ -150,7 +150,9 @@ mod tests {
 
     #[test]
     fn a_new_actor_goes_to_the_least_loaded_worker_that_is_not_stopping() {
-        let (mut table, other, records) = (table(), WorkerId(9), Records::default());
+        let mut table = table();
+        let other = WorkerId(9);
+        let records = Records::default();
         add_worker(&mut table, 4, other, &["a"]);
         table.workers.get_mut(&PROCESS).unwrap().actors = 5;
         assert_eq!(table.pick_worker("a", None, &records), Some(other));
@@ -161,7 +163,8 @@ mod tests {
 
     #[test]
     fn a_refused_type_gets_no_actors_and_no_states() {
-        let (mut table, mut records) = (table(), Records::default());
+        let mut table = table();
+        let mut records = Records::default();
         records.insert(Serial(1), record(Some("a/key")));
         table.gate.hold(PROCESS);
         assert!(!table.offer_types(&[PROCESS]) && table.reviews_type("a"));

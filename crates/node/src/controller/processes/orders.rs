@@ -107,7 +107,9 @@ impl ProcessTable {
             state.crashes.crashed(now);
         }
         let did_not_start = state.state != UnitState::Running && why.is_some();
-        (state.state, state.worker, state.why) = (UnitState::Waiting, None, why);
+        state.state = UnitState::Waiting;
+        state.worker = None;
+        state.why = why;
         if did_not_start {
             // It is unknown when it will start.
             state.types.clear();

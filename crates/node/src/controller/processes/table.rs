@@ -69,7 +69,9 @@ impl ProcessTable {
     pub(in crate::controller) fn unit_started(&mut self, id: u32, worker: WorkerId, pid: u32, build: Build) {
         if let Some(unit) = self.units.get_mut(&id) {
             self.siblings.entry(unit.first).and_modify(|siblings| siblings.launched(id));
-            (unit.worker, unit.pid, unit.state) = (Some(worker), pid, UnitState::Starting);
+            unit.worker = Some(worker);
+            unit.pid = pid;
+            unit.state = UnitState::Starting;
             unit.build = build;
             unit.starts += 1;
         }
@@ -128,7 +130,8 @@ impl ProcessTable {
 
     pub(in crate::controller) fn load_reported(&mut self, process: WorkerId, actors: u64, waiting: u64) {
         if let Some(worker) = self.workers.get_mut(&process) {
-            (worker.reported, worker.waiting) = (actors, waiting);
+            worker.reported = actors;
+            worker.waiting = waiting;
         }
     }
 
@@ -255,7 +258,8 @@ mod tests {
 
     #[test]
     fn clients_beyond_the_limit_are_refused_until_one_leaves() {
-        let (mut table, hello) = (ProcessTable::default(), hello(Role::Client));
+        let mut table = ProcessTable::default();
+        let hello = hello(Role::Client);
         (0..CLIENTS_MAX as u32).for_each(|id| table.admit_client(WorkerId(id), &hello).unwrap());
         assert!(table.admit_client(WorkerId(u32::MAX), &hello).is_err());
         table.clients.pop_first();

@@ -42,7 +42,8 @@ pub(in crate::controller) fn add_worker(
     table.unit_started(id, process, 70, Build::default());
     table.process_changed(id, ProcessState::Running);
     let unit = table.units.get_mut(&id).unwrap();
-    (unit.state, unit.types) = (UnitState::Running, types.iter().map(|name| (*name).to_owned()).collect());
+    unit.state = UnitState::Running;
+    unit.types = types.iter().map(|name| (*name).to_owned()).collect();
     let info = |name: &String| TypeInfo { name: name.clone(), messages: Vec::new(), policy: Policy::default() };
     let hello = Hello { types: unit.types.iter().map(info).collect(), ..hello(Role::Worker) };
     let worker = WorkerProcess::new(&hello, (id, 70, false), table.new_block());

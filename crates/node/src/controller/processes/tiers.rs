@@ -39,7 +39,8 @@ mod tests {
 
     #[test]
     fn repeated_reports_count_a_deactivated_actor_once() {
-        let (mut table, serial) = (table(), Serial(5));
+        let mut table = table();
+        let serial = Serial(5);
         assert!(!table.deactivate(WorkerId(99), serial, Time::ZERO));
         assert!(table.deactivate(PROCESS, serial, Time::ZERO) && !table.deactivate(PROCESS, serial, Time::ZERO));
         assert_eq!(table.workers[&PROCESS].deactivated, 1);

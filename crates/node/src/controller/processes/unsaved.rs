@@ -87,7 +87,8 @@ mod tests {
 
     #[test]
     fn the_permission_for_one_actor_protects_the_others_and_the_process() {
-        let (mut table, record) = (table(), record(Some("a/key")));
+        let mut table = table();
+        let record = record(Some("a/key"));
         table.unsaved_reported(PROCESS, vec![unsaved("a")]);
         let mut protected = |discard| {
             table.set_discard(&[PROCESS], discard);
@@ -100,7 +101,9 @@ mod tests {
 
     #[test]
     fn a_stop_affects_only_the_processes_in_its_scope() {
-        let (mut table, other, actor) = (table(), WorkerId(9), StopScope::Actor("a/key".into()));
+        let mut table = table();
+        let other = WorkerId(9);
+        let actor = StopScope::Actor("a/key".into());
         add_worker(&mut table, 4, other, &["a"]);
         assert_eq!(table.stopped_by(&StopScope::Host("h1".into()), None), [PROCESS, other]);
         assert_eq!(table.stopped_by(&StopScope::Worker("w4".into()), None), [other]);

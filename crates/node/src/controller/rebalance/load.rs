@@ -58,7 +58,8 @@ impl Controller {
     /// Asks other hosts for their work, and calls `then` with the findings.
     pub(super) fn plan_by_load(&self, then: impl FnOnce(&mut Self, LoadFindings) + Send + 'static) {
         let Self { parts, records, evacuation, rebalancing, .. } = self;
-        let (hosts, mut kinds) = (self.hosts(), ActorKinds::default());
+        let hosts = self.hosts();
+        let mut kinds = ActorKinds::default();
         let hot_actor = |(serial, work)| {
             let record = free_record(serial, records, &evacuation.moves)?;
             let kind = kinds.index_of(record, &|record| {
@@ -67,7 +68,8 @@ impl Controller {
             Some(HotActor { serial, name: record.name.clone()?, kind, work })
         };
         let actors = rebalancing.load.hot_actors(now()).into_iter().filter_map(hot_actor).collect();
-        let (me, survey) = (self.here.node, LoadSurvey { kinds: kinds.hosts, actors });
+        let me = self.here.node;
+        let survey = LoadSurvey { kinds: kinds.hosts, actors };
         let work_of = |host| {
             let work = ask::<u64>(parts.convention.clone(), host, HostQuery::Work);
             async move { Some((host, work.await?)) }

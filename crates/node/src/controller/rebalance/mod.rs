@@ -121,7 +121,8 @@ fn survey_of(
     moves: &Moves,
     hosts_for: HostsFor<'_>,
 ) -> Survey {
-    let (mut candidates, mut kinds) = (Vec::new(), ActorKinds::default());
+    let mut candidates = Vec::new();
+    let mut kinds = ActorKinds::default();
     let idle = deactivated.oldest_first().take(MOVABLE_LISTED_MAX).map(|serial| (serial, None));
     let active = listed.into_iter().filter(|(serial, _)| !deactivated.contains(*serial));
     for (serial, handled) in idle.chain(active.map(|(serial, handled)| (serial, Some(handled)))) {
@@ -167,7 +168,8 @@ impl Controller {
     }
 
     fn rebalance_to(&mut self, to: NodeId, serials: Vec<Serial>, reason: &str) {
-        let (count, host) = (serials.len(), self.parts.convention.host_name(to));
+        let count = serials.len();
+        let host = self.parts.convention.host_name(to);
         self.parts.metrics.actors_rebalanced.add(count as u64);
         info!(count, to = host, "rebalancing: moving actors off this host, because {reason}");
         self.plan_moves(serials, MovePlan { to: Some(to), within: MOVE_WAIT, kind: MoveKind::Optional });
@@ -175,7 +177,8 @@ impl Controller {
 
     /// Hot actors move only because of their work. Otherwise the two kinds of rebalancing could undo each other's moves.
     fn leave_out_hot_actors(&self, survey: &mut Survey) {
-        let (load, hot) = (&self.rebalancing.load, self.rebalancing.load.hot_actors(now()));
+        let load = &self.rebalancing.load;
+        let hot = self.rebalancing.load.hot_actors(now());
         let is_placed = |serial: Serial| {
             self.records
                 .get(&serial)
@@ -192,9 +195,11 @@ impl Controller {
             self.parts.router.control(*worker, &FromAgent::ListMovable { request });
             answer
         };
-        let (answers, deadline) = (workers.map(ask).collect::<Vec<_>>(), Instant::now() + SURVEY_TIMEOUT);
+        let answers = workers.map(ask).collect::<Vec<_>>();
+        let deadline = Instant::now() + SURVEY_TIMEOUT;
         let gather = async move {
-            let (mut listed, mut is_partial) = (Vec::new(), false);
+            let mut listed = Vec::new();
+            let mut is_partial = false;
             for answer in answers {
                 match timeout_at(deadline, answer).await {
                     Ok(Ok(ToAgent::ListedMovable { actors, .. })) => listed.extend(actors),
@@ -227,7 +232,9 @@ mod tests {
 
     #[test]
     fn a_survey_lists_each_free_actor_once_and_the_deactivated_ones_first() {
-        let (mut records, mut deactivated, mut moves) = (Records::default(), Deactivated::default(), Moves::default());
+        let mut records = Records::default();
+        let mut deactivated = Deactivated::default();
+        let mut moves = Moves::default();
         (1..=3).for_each(|serial| records.insert(Serial(serial), record(Some("a/key"))));
         records.insert(Serial(4), ActorRecord { on: Some("h1".to_owned()), ..record(Some("a/pinned")) });
         deactivated.insert(Serial(2), Time::ZERO);

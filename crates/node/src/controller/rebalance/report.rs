@@ -26,7 +26,8 @@ impl Controller {
     }
 
     fn take_request(&mut self, begins: bool, mut survey: Survey, by_load: LoadFindings) -> RebalanceHost {
-        let (convention, movable) = (self.parts.convention.clone(), survey.candidates.len());
+        let convention = self.parts.convention.clone();
+        let movable = survey.candidates.len();
         self.leave_out_hot_actors(&mut survey);
         survey.assume(self.here.node, &by_load.plan);
         let by_names = by_host(self.rebalancing.decisions.plan(self.here.node, &survey, now()));
@@ -64,7 +65,8 @@ impl Controller {
 
     /// Returns nothing if the plan is empty only because the hosts are even.
     fn explain_empty_plan(&self, survey: &Survey, by_load: &LoadFindings) -> Vec<String> {
-        let (convention, hosts) = (&self.parts.convention, self.hosts());
+        let convention = &self.parts.convention;
+        let hosts = self.hosts();
         let mut excluded = BTreeMap::new();
         for info in movable_types(&self.processes) {
             for host in capable(&hosts, &info.name, &info.policy.requires) {

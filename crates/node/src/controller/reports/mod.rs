@@ -93,7 +93,8 @@ impl Reporter {
 
     /// Asks the state store, and with `asks_all` also the other hosts, for their parts of the status.
     pub(super) fn observe_status(&self, asks_all: bool) -> impl Future<Output = ObservedStatus> + use<> {
-        let (states, cluster) = (self.states.clone(), self.observer());
+        let states = self.states.clone();
+        let cluster = self.observer();
         let others = async move { if asks_all { Some(cluster.problems().await) } else { None } };
         async move {
             let (store, fault, others) = tokio::join!(states.status(), states.database_fault_now(), others);
@@ -138,7 +139,8 @@ impl Reporter {
             messages: host.processes.message_totals(&self.metrics),
             ..Status::default()
         };
-        let (membership, own) = (self.membership_problems(host), self.own_problems(host.processes));
+        let membership = self.membership_problems(host);
+        let own = self.own_problems(host.processes);
         self.ages.complete(status, membership, own, others)
     }
 

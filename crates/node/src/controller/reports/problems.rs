@@ -31,7 +31,9 @@ impl ProblemAges {
         own: HostProblems,
         others: Option<Answers<HostProblems>>,
     ) -> Status {
-        let (mut found, mut parts, now) = (membership, vec![(status.host.clone(), own)], unix_millis());
+        let mut found = membership;
+        let mut parts = vec![(status.host.clone(), own)];
+        let now = unix_millis();
         if let Some(Answers { given, mut missing }) = others {
             missing.retain(|host| found.iter().all(|known| known.subject != *host));
             let silent = missing.iter().map(|host| problems::of_silent_host(host)).collect();
@@ -56,7 +58,9 @@ impl ProblemAges {
 impl Reporter {
     /// Returns the problems that only this host can see.
     pub(in crate::controller) fn own_problems(&mut self, processes: &ProcessTable) -> HostProblems {
-        let (name, now, resources) = (&*self.config.name, unix_millis(), *self.metrics.resources.lock());
+        let name = &*self.config.name;
+        let now = unix_millis();
+        let resources = *self.metrics.resources.lock();
         let mut found = self.workflows.problems();
         for unit in processes.units.values().filter(|unit| unit.is_offered() && unit.state != UnitState::Stopping) {
             // A worker that has failed to start has no types.
@@ -82,7 +86,8 @@ impl Reporter {
     }
 
     pub(super) fn membership_problems(&mut self, own: OwnHost<'_>) -> Vec<Problem> {
-        let (name, convention) = (&self.config.name, &self.convention);
+        let name = &self.config.name;
+        let convention = &self.convention;
         let has_leader = convention.status().leader.is_some();
         let mut found = problems::of_membership(name, has_leader, &self.host_rows(own), &convention.missing_links());
         for down in found.iter_mut().filter(|it| it.kind == ProblemKind::HostDown && convention.has_forked(&it.subject))

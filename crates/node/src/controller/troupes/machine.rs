@@ -361,7 +361,8 @@ impl Troupes {
 
     fn publish(&mut self, serial: Serial) {
         if let Some(kept) = self.kept.get(serial) {
-            let (troupe, has_room) = (self.here.place(serial), kept.has_room(self.now()));
+            let troupe = self.here.place(serial);
+            let has_room = kept.has_room(self.now());
             self.actions.push(TroupeAction::Publish { troupe, members: kept.places(), has_room });
         }
     }

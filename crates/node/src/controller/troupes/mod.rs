@@ -44,7 +44,8 @@ impl Controller {
                 members.into_iter().for_each(|member| router.signal(member, None, &body));
             }
             TroupeAction::AddMember { spec, purpose } => {
-                let (serial, events) = (spec.parent.serial, self.events.clone());
+                let serial = spec.parent.serial;
+                let events = self.events.clone();
                 // The result is queued, so the troupes do not change while the remaining actions are carried out.
                 let reply: CreationReply = Box::new(move |result| {
                     let result = result.map(|placement| placement.place);
@@ -95,7 +96,8 @@ impl Controller {
 
     /// Starts a troupe under a global name that was granted to this host.
     pub(super) fn start_named_troupe(&mut self, name: &Arc<str>, serial: Serial, record: ActorRecord) {
-        let (spec, policy) = (Box::new(Spec { parent: Direct::NONE, ..record.spec() }), record.policy.clone());
+        let spec = Box::new(Spec { parent: Direct::NONE, ..record.spec() });
+        let policy = record.policy.clone();
         let name = GrantedName { name: name.clone(), epoch: record.epoch };
         // The troupe lives in the agent, not in a worker.
         self.records.insert(serial, ActorRecord { worker: WorkerId(0), ..record });

@@ -42,7 +42,9 @@ impl Controller {
     }
 
     fn on_keeper_reply(&mut self, lookup: Lookup, answer: Result<PeerReply, CallError>) {
-        let (troupe, router, now) = (lookup.troupe, &self.parts.router, self.troupes.now());
+        let troupe = lookup.troupe;
+        let router = &self.parts.router;
+        let now = self.troupes.now();
         if let Ok(PeerReply::Troupe { members, room }) = answer {
             let wants_more = room && router.held_for_troupe(troupe) > members.len();
             match self.troupes.lookups.answered(lookup, members, wants_more, now) {

@@ -70,7 +70,8 @@ impl Controller {
     fn announce_successor(&self, member: Serial, serial: Serial, if_refused: Signal) {
         let Some(troupe) = self.records.get(&serial).and_then(ActorRecord::troupe) else { return };
         let swap = MemberSwap { troupe, member: self.here.place(member), successor: self.here.place(serial) };
-        let (convention, query) = (self.parts.convention.clone(), json!(HostQuery::ReplaceMember(swap)).to_string());
+        let convention = self.parts.convention.clone();
+        let query = json!(HostQuery::ReplaceMember(swap)).to_string();
         self.begin(
             async move { convention.order(troupe.node, HostOrder::Query(query)).await },
             move |controller, answer| {

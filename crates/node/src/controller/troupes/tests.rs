@@ -23,7 +23,8 @@ struct Creation {
 
 impl Creation {
     fn new(idle: u32) -> Self {
-        let (mut troupes, (sender, reply)) = (Troupes::new(HERE, "h1".to_owned()), oneshot::channel());
+        let mut troupes = Troupes::new(HERE, "h1".to_owned());
+        let (sender, reply) = oneshot::channel();
         let mut actions = troupes.handle(TroupeEvent::Create {
             spec: Box::new(by_key("t/key").unwrap()),
             policy: Policy { troupe: Some(Troupe { max: 4, idle }), ..Policy::default() },

@@ -94,7 +94,9 @@ impl Controller {
     /// Begins a pass. Returns the names to compare, and the hosts that have lost their names. The names are those that changed locally
     /// or in the name directory, those on these hosts, and a part of the full scan.
     fn names_to_compare(&mut self) -> (NameSet, BTreeSet<NodeId>) {
-        let (convention, router, me) = (&self.parts.convention, &self.parts.router, self.here.node);
+        let convention = &self.parts.convention;
+        let router = &self.parts.router;
+        let me = self.here.node;
         let Watched { scan, incarnations, .. } = &mut self.watched;
         let (version, changed) = convention.changed_after(scan.version);
         // Read the leases after the changes, so that no loss that these changes reflect is missed.

@@ -54,7 +54,8 @@ impl Incarnations {
 
     /// Takes the current members, and returns what has changed.
     pub(super) fn follow(&mut self, members: &[HostLife]) -> Vec<LifeChange> {
-        let (nodes, mut changes): (BTreeSet<_>, _) = (members.iter().map(|host| host.node).collect_tree(), Vec::new());
+        let nodes: BTreeSet<_> = members.iter().map(|host| host.node).collect_tree();
+        let mut changes = Vec::new();
         for (node, boot) in self.boots.extract_if(.., |node, _| !nodes.contains(node)).collect::<Vec<_>>() {
             if !self.is_dead(node, boot) {
                 self.dead.insert(node, boot);
@@ -62,7 +63,8 @@ impl Incarnations {
             }
         }
         for &host @ HostLife { node, boot, last_dead } in members {
-            let (before, known_dead) = (self.boots.insert(node, boot), self.dead.insert(node, last_dead));
+            let before = self.boots.insert(node, boot);
+            let known_dead = self.dead.insert(node, last_dead);
             if known_dead > Some(last_dead) {
                 changes.push(LifeChange::Revived(node, last_dead));
             }
@@ -144,7 +146,9 @@ mod tests {
 
     #[test]
     fn a_restart_ends_the_previous_incarnation() {
-        let (mut known, first, second) = (Incarnations::default(), host(1, 4, 3), host(1, 5, 4));
+        let mut known = Incarnations::default();
+        let first = host(1, 4, 3);
+        let second = host(1, 5, 4);
         assert_eq!(known.follow(&[first]), [LifeChange::Died { host: first, is_news: false }]);
         assert_eq!(
             known.follow(&[second]),

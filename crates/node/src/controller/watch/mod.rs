@@ -64,7 +64,8 @@ impl Watched {
     pub(super) fn new(convention: &ConventionHandle) -> Self {
         let mut lease = convention.lease();
         let reported = *lease.borrow_and_update();
-        let (directory, over) = (convention.changes(), convention.over());
+        let directory = convention.changes();
+        let over = convention.over();
         let hosts = convention.host_changes();
         let receivers = Receivers { directory, lease, over, hosts, reported, ended: None };
         Self {

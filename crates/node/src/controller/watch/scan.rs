@@ -97,7 +97,8 @@ impl NameScan {
     /// Forgets the replaced addresses that the name directory shows as outdated, and returns the lost ones among them. `states_of`
     /// returns the state of each address.
     pub(super) fn take_lost(&mut self, states_of: impl FnOnce(&[KnownAddress]) -> Vec<AddressState>) -> Vec<Direct> {
-        let (states, mut lost) = (states_of(&self.replaced), Vec::new());
+        let states = states_of(&self.replaced);
+        let mut lost = Vec::new();
         for (address, state) in mem::take(&mut self.replaced).into_iter().zip(states) {
             match state {
                 AddressState::Current => self.replaced.push(address),
@@ -127,7 +128,8 @@ mod tests {
 
     #[test]
     fn after_the_first_full_scan_only_marked_names_are_compared() {
-        let (mut scan, count) = (NameScan::default(), SCANNED_PER_PASS + 5);
+        let mut scan = NameScan::default();
+        let count = SCANNED_PER_PASS + 5;
         assert_eq!((pass(&mut scan, count), scan.is_unfinished()), (SCANNED_PER_PASS, true));
         assert_eq!((pass(&mut scan, count), scan.is_unfinished()), (5, false));
         scan.mark(&"a".into());
@@ -144,8 +146,8 @@ mod tests {
 
     #[test]
     fn a_replaced_address_is_kept_until_the_name_directory_knows_its_fate() {
-        let (mut scan, places) =
-            (NameScan::default(), [1, 2, 3].map(|serial| Direct { serial: Serial(serial), ..Direct::NONE }));
+        let mut scan = NameScan::default();
+        let places = [1, 2, 3].map(|serial| Direct { serial: Serial(serial), ..Direct::NONE });
         places.into_iter().for_each(|place| scan.replaced(&"a".into(), NamePlace { place, epoch: 1 }));
         assert_eq!(
             scan.take_lost(|_| vec![AddressState::Current, AddressState::Outdated, AddressState::Lost]),

@@ -22,7 +22,8 @@ fn document(types: &[TypeDetail]) -> Value {
     let mut paths = json!({});
     for &(method, path, success, query, summary) in ROUTES {
         let mut fixed = operation(path, query, success);
-        (fixed["summary"], fixed["tags"]) = (summary.into(), json!(["Odeon"]));
+        fixed["summary"] = summary.into();
+        fixed["tags"] = json!(["Odeon"]);
         match success {
             Success::Created => fixed["requestBody"] = json!({ "required": true, "content": content(creation()) }),
             Success::Asked | Success::Told => fixed["requestBody"] = json!({ "content": content(json!({})) }),
@@ -57,7 +58,8 @@ fn add_message(paths: &mut Value, TypeDetail { type_name, durable, .. }: &TypeDe
         let path = format!("/v1/{verb}/{type_name}/{{key}}/{}", message.name);
         let mut post = operation(&path, query, success);
         post["operationId"] = format!("{verb}.{type_name}.{}", message.name).into();
-        (post["description"], post["tags"]) = (message.doc.clone().into(), json!([type_name]));
+        post["description"] = message.doc.clone().into();
+        post["tags"] = json!([type_name]);
         post["requestBody"] = json!({ "required": needs_body, "content": content(message.schema.clone()) });
         post["requestBody"]["content"]["application/json"]["example"] = message.example.clone();
         // A reply without a schema may be a stream.

@@ -17,7 +17,8 @@ pub(super) fn describe(path: &str, others: &[&str]) -> Value {
     );
     let others = others.iter().map(|marked| {
         let name = marked.trim_end_matches('!');
-        let (place, (schema, description)) = (if name == IDEMPOTENCY_KEY { "header" } else { "query" }, meaning(name));
+        let place = if name == IDEMPOTENCY_KEY { "header" } else { "query" };
+        let (schema, description) = meaning(name);
         let mut parameter = json!({ "name": name, "in": place, "required": name != *marked, "schema": schema, "description": description });
         if name == "after" && ORDERED_BY_DUE_TIME.contains(&path) {
             parameter["schema"]["pattern"] = "^[0-9]{1,19} ".into();
@@ -32,7 +33,8 @@ pub(super) fn describe(path: &str, others: &[&str]) -> Value {
 }
 
 fn meaning(name: &str) -> (Value, &'static str) {
-    let (text, switch) = (json!({ "type": "string" }), json!({ "type": "boolean" }));
+    let text = json!({ "type": "string" });
+    let switch = json!({ "type": "boolean" });
     let pattern = |pattern| json!({ "type": "string", "pattern": pattern });
     let one_of = |words: &[&str]| json!({ "type": "string", "enum": words });
     match name {

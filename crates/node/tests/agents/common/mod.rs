@@ -243,12 +243,15 @@ impl Process {
     }
 
     fn run(welcome: Welcome, socket: Socket) -> Self {
-        let (outbox, state) = (Outbox::default(), Arc::<Mutex<State>>::default());
+        let outbox = Outbox::default();
+        let state = Arc::<Mutex<State>>::default();
         let frozen = Arc::<AtomicBool>::default();
         let (reader, writer) = socket.split().expect("two halves");
         let reader = Freezing { reader, frozen: frozen.clone() };
         let inlet = Inlet::new(outbox.clone(), FrameGate::default());
-        let (writing, reading, answering) = (outbox.clone(), state.clone(), outbox.clone());
+        let writing = outbox.clone();
+        let reading = state.clone();
+        let answering = outbox.clone();
         let me = Direct { node: welcome.node, boot: welcome.boot, serial: Serial(0) };
         let tasks = vec![
             tokio::spawn(async move { drop(write_frames(&writing, writer).await) }),
@@ -447,7 +450,9 @@ impl Process {
 }
 
 pub fn hello(protocol: u8, role: Role, types: Vec<TypeInfo>) -> Hello {
-    let (version, name, pid) = ("test".into(), "test".into(), std::process::id());
+    let version = "test".into();
+    let name = "test".into();
+    let pid = std::process::id();
     Hello { protocol, version, role, name, pid, types, listeners: Vec::new(), capabilities: Vec::new() }
 }
 

@@ -113,7 +113,9 @@ impl DurableDriver {
         let counter = ctx.named::<Counter>("changed");
         // This ask is not measured, because it may start the actor.
         let first = counter.ask(Increment).await?;
-        let (from, limit, mut times) = (Instant::now(), Duration::from_millis(run.ms), Vec::new());
+        let from = Instant::now();
+        let limit = Duration::from_millis(run.ms);
+        let mut times = Vec::new();
         while times.is_empty() || from.elapsed() < limit {
             let start = Instant::now();
             let reading = counter.ask(Increment).await?;
@@ -129,7 +131,9 @@ impl DurableDriver {
             self.deactivated = start_batch::<IdleCounter>(ctx.system(), self.batches, PREPARED, Duration::MAX).await?;
             tokio::time::sleep(DEACTIVATION_WAIT).await;
         }
-        let (from, limit, mut times) = (Instant::now(), Duration::from_millis(run.ms), Vec::new());
+        let from = Instant::now();
+        let limit = Duration::from_millis(run.ms);
+        let mut times = Vec::new();
         while let Some(Started { key, reading: before }) = self.deactivated.pop() {
             let counter = ctx.named::<IdleCounter>(&key);
             let start = Instant::now();
@@ -151,7 +155,8 @@ impl DurableDriver {
 
     async fn start_new(&mut self, run: StartNew, ctx: &mut Context<Self>) -> crate::Result<Measured> {
         self.batches += 1;
-        let (from, limit) = (Instant::now(), Duration::from_millis(run.ms));
+        let from = Instant::now();
+        let limit = Duration::from_millis(run.ms);
         // The counters keep running, because the name directory would log their exits during the next run.
         let started = start_batch::<Counter>(ctx.system(), self.batches, NEW_MAX, limit).await?;
         Ok(Measured { rate: started.len() as f64 / from.elapsed().as_secs_f64(), ..Measured::default() })
@@ -165,7 +170,8 @@ async fn start_batch<A: Handler<Increment>>(
     count: u64,
     limit: Duration,
 ) -> crate::Result<Vec<Started>> {
-    let (from, next) = (Instant::now(), Arc::new(AtomicU64::new(0)));
+    let from = Instant::now();
+    let next = Arc::new(AtomicU64::new(0));
     let mut tasks = Vec::with_capacity(IN_FLIGHT);
     for _ in 0..IN_FLIGHT {
         let next = Arc::clone(&next);

@@ -87,7 +87,8 @@ impl Echo {
         ping.item
     }
     fn hold(&mut self, hold: Hold) {
-        let (from, limit) = (Instant::now(), Duration::from_millis(hold.ms));
+        let from = Instant::now();
+        let limit = Duration::from_millis(hold.ms);
         if !hold.computes {
             #[expect(clippy::disallowed_methods, reason = "what it does to others is measured")]
             std::thread::sleep(limit);
@@ -139,7 +140,8 @@ impl Measured {
 
 /// Sends sequential asks to `echo` for `limit`, and then stops it. If `burst` is set, pauses after every `burst` asks.
 async fn ask_in_turn(echo: &ActorRef<Echo>, limit: Duration, burst: Option<usize>) -> crate::Result<Measured> {
-    let (from, mut times) = (Instant::now(), Vec::new());
+    let from = Instant::now();
+    let mut times = Vec::new();
     while times.is_empty() || from.elapsed() < limit {
         let start = Instant::now();
         echo.ask(Ping { item: Item { a: [1; 8] } }).await?;
@@ -244,7 +246,8 @@ struct Run {
 impl Driver {
     async fn tell_all(&mut self, run: Tell, ctx: &mut Context<Self>) -> crate::Result<Measured> {
         let echo = ctx.create::<Echo>(()).on(run.host).await?;
-        let (from, limit) = (Instant::now(), Duration::from_millis(run.ms));
+        let from = Instant::now();
+        let limit = Duration::from_millis(run.ms);
         let mut sent = 0;
         while from.elapsed() < limit {
             for _ in 0..64 {
@@ -257,8 +260,10 @@ impl Driver {
 
     async fn tell_text(&mut self, run: TellText, ctx: &mut Context<Self>) -> crate::Result<Measured> {
         let echo = ctx.create::<Echo>(()).on(run.host).await?;
-        let (from, limit) = (Instant::now(), Duration::from_millis(run.ms));
-        let (mut sent, text) = (0, "x".repeat(run.bytes));
+        let from = Instant::now();
+        let limit = Duration::from_millis(run.ms);
+        let mut sent = 0;
+        let text = "x".repeat(run.bytes);
         while from.elapsed() < limit {
             echo.tell(Text { text: text.clone() }).await?;
             sent += 1;
@@ -271,7 +276,8 @@ impl Driver {
         for _ in 0..CROWD {
             crowd.push(ctx.create::<Echo>(()).on(run.host.clone()).await?);
         }
-        let (from, limit) = (Instant::now(), Duration::from_millis(run.ms));
+        let from = Instant::now();
+        let limit = Duration::from_millis(run.ms);
         let mut sent = 0;
         while from.elapsed() < limit {
             for echo in &crowd {
@@ -283,8 +289,11 @@ impl Driver {
     }
 
     async fn ask_new(&mut self, run: AskNew, ctx: &mut Context<Self>) -> crate::Result<Measured> {
-        let (from, limit) = (Instant::now(), Duration::from_millis(run.ms));
-        let (mut times, mut asked, me) = (Vec::new(), Vec::new(), ctx.me().address());
+        let from = Instant::now();
+        let limit = Duration::from_millis(run.ms);
+        let mut times = Vec::new();
+        let mut asked = Vec::new();
+        let me = ctx.me().address();
         while from.elapsed() < limit {
             self.names += 1;
             let start = Instant::now();
@@ -309,7 +318,8 @@ impl Driver {
         for _ in 0..run.holders + 2 {
             holders.push(ctx.create::<Echo>(()).on(run.host.clone()).await?);
         }
-        let (asked, half) = (holders.split_off(run.holders), run.ms / 2);
+        let asked = holders.split_off(run.holders);
+        let half = run.ms / 2;
         let held = BLOCKING_HEAD_START + Duration::from_millis(run.ms);
         for holder in &holders {
             holder.tell(Hold { ms: held.as_millis() as u64, computes: run.computes }).await?;
@@ -373,8 +383,10 @@ pub(crate) struct Asker;
 #[actor("bench.asker")]
 impl Asker {
     async fn go(&mut self, go: Go, ctx: &mut Context<Self>) -> crate::Result {
-        let (from, limit) = (Instant::now(), Duration::from_millis(go.ms));
-        let (mut asks, mut failure) = (0, None);
+        let from = Instant::now();
+        let limit = Duration::from_millis(go.ms);
+        let mut asks = 0;
+        let mut failure = None;
         while failure.is_none() && from.elapsed() < limit {
             match go.echo.ask(Ping { item: Item { a: [asks; 8] } }).await {
                 Ok(_) => asks += 1,

@@ -80,7 +80,8 @@ impl HandlerCounters {
 
     /// Counts a message. If it is to be timed, returns the number of messages that the sample stands for.
     pub(crate) fn count_slowly(&self, key: HandlerKey, name: HandlerName, now: impl FnOnce() -> u64) -> Option<u64> {
-        let (word, mut handlers) = (&self.words[usize::from(key.word)], self.handlers.lock());
+        let word = &self.words[usize::from(key.word)];
+        let mut handlers = self.handlers.lock();
         if let Some(previous) = handlers.get_mut(&(word.load(Relaxed) & !COUNTDOWN)) {
             previous.read(word);
         }
@@ -115,7 +116,9 @@ impl HandlerCounters {
             if handler.read(word) {
                 word.store(handler.key.tag, Relaxed);
             }
-            (handler.left, handler.unsampled, handler.period) = (0, 0, 1);
+            handler.left = 0;
+            handler.unsampled = 0;
+            handler.period = 1;
         }
     }
 
@@ -172,7 +175,9 @@ mod tests {
 
     #[test]
     fn counts_are_exact_when_two_handlers_share_a_word() {
-        let (counters, mut totals, mut expected) = (HandlerCounters::new(), [0; 2], [0; 2]);
+        let counters = HandlerCounters::new();
+        let mut totals = [0; 2];
+        let mut expected = [0; 2];
         let keys = [1 << 20, 2 << 20].map(|tag| HandlerKey { tag, word: 7 });
         for number in 0..=50_000_u64 {
             let which = usize::from(number % 700 < 300 && number % 3 == 0);
@@ -188,7 +193,8 @@ mod tests {
 
     #[test]
     fn a_fast_handler_is_sampled_rarely_and_a_slow_one_always() {
-        let (counters, key) = (HandlerCounters::new(), HandlerKey::new("t", 1));
+        let counters = HandlerCounters::new();
+        let key = HandlerKey::new("t", 1);
         let weights: Vec<_> =
             (0..100_000).filter_map(|number| handle(&counters, key, NAMES[0], number * 100)).collect();
         assert!(weights.len() < 100 && weights.iter().sum::<u64>() > 96_000, "{weights:?}");

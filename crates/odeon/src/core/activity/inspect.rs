@@ -84,7 +84,8 @@ pub(crate) fn queued_messages(head: &Head) -> usize {
 /// Each actor is woken without a cause. An ask that is then polled without having its reply describes itself.
 #[expect(clippy::disallowed_methods, reason = "it runs on a thread for blocking calls")]
 pub(super) fn awaited(system: &SystemInner, cells: &[Arc<dyn AnyCell>], patience: Duration) -> Vec<Option<String>> {
-    let (log, serials) = (&system.activity, cells.iter().map(|cell| cell.head().serial));
+    let log = &system.activity;
+    let serials = cells.iter().map(|cell| cell.head().serial);
     log.probes.lock().extend(serials.clone().map(|serial| (serial, None)));
     log.probing.fetch_add(1, Ordering::SeqCst);
     cells.iter().for_each(scheduler::wake_any);
@@ -106,7 +107,8 @@ pub(super) fn awaited(system: &SystemInner, cells: &[Arc<dyn AnyCell>], patience
 
 /// Describes one actor. `busy_for` is the time for which it has been seen without progress. It blocks the thread for a moment.
 pub(crate) fn detail(cell: &Arc<dyn AnyCell>, busy_for: Duration) -> ActorDetail {
-    let (head, now) = (cell.head(), snapshot(cell.head()));
+    let head = cell.head();
+    let now = snapshot(cell.head());
     let senders = senders(head);
     let running = now.running.map(|message| RunningHandler {
         message: message.to_owned(),
@@ -119,7 +121,9 @@ pub(crate) fn detail(cell: &Arc<dyn AnyCell>, busy_for: Duration) -> ActorDetail
         blocks_thread: now.is_on_thread && !busy_for.is_zero(),
     });
     let ActorRow { address, name, type_name, epoch, handled, .. } = row(head, now.mailbox);
-    let (status, mailbox, timers) = (now.status, now.mailbox, timers(head));
+    let status = now.status;
+    let mailbox = now.mailbox;
+    let timers = timers(head);
     ActorDetail {
         address,
         name,

@@ -129,7 +129,8 @@ impl ActivityLog {
 
     /// Records that the handler of a sample has finished.
     pub(crate) fn finished(&self, head: &Head, Sample { message, began, weight }: Sample) {
-        let (nanos, mut period) = (clock::fine().saturating_sub(began), self.period.lock());
+        let nanos = clock::fine().saturating_sub(began);
+        let mut period = self.period.lock();
         let (figures, last_weight) = period.handlers.entry((head.kind.name, message)).or_default();
         figures.handler.add(nanos, weight);
         *last_weight = weight;
@@ -144,7 +145,8 @@ impl ActivityLog {
 
     /// Records that a message has left the mailbox, in which it has been since `queued_at`.
     pub(crate) fn dequeued(&self, name: HandlerName, queued_at: u64) {
-        let (nanos, mut period) = (clock::fine().saturating_sub(queued_at), self.period.lock());
+        let nanos = clock::fine().saturating_sub(queued_at);
+        let mut period = self.period.lock();
         let (figures, last_weight) = period.handlers.entry(name).or_default();
         figures.queue.add(nanos, (*last_weight).max(1));
     }
@@ -191,7 +193,8 @@ impl ActivityLog {
 
     /// Counts an ask that an overloaded actor has refused.
     pub(crate) fn refused(&self, head: &Head) {
-        let (actor, refused) = (head.target(), &mut self.period.lock().refused);
+        let actor = head.target();
+        let refused = &mut self.period.lock().refused;
         if refused.len() < ACTORS_REPORTED || refused.contains_key(&actor) {
             *refused.entry(actor).or_default() += 1;
         }

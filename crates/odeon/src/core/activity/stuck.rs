@@ -54,9 +54,11 @@ impl BusyActors {
     ///
     /// Each is logged once, and again if only a later scan finds the ask that it awaits.
     pub(crate) fn scan(&mut self, system: &SystemInner, now: Instant) -> Vec<StuckHandler> {
-        let (before, mut stuck) = (std::mem::take(&mut self.0), Vec::new());
+        let before = std::mem::take(&mut self.0);
+        let mut stuck = Vec::new();
         for cell in system.registry.all() {
-            let (head, seen) = (cell.head(), inspect::snapshot(cell.head()));
+            let head = cell.head();
+            let seen = inspect::snapshot(cell.head());
             // A paused actor is not stuck, because it may not run.
             if seen.running.is_none() || seen.status == ActorStatus::Paused || waits_by_design(head.kind) {
                 continue;
@@ -82,7 +84,8 @@ impl BusyActors {
                 waiting_for,
                 blocks_thread: seen.is_on_thread,
             };
-            let (actor, type_name) = (cell.head().target(), cell.head().kind.name.to_owned());
+            let actor = cell.head().target();
+            let type_name = cell.head().kind.name.to_owned();
             let stuck = StuckHandler { actor, type_name, mailbox: seen.mailbox, running, ..StuckHandler::default() };
             let known = if stuck.running.waiting_for.is_some() { Logged::HandlerAndAsk } else { Logged::Handler };
             if let Some(busy) = self.0.get_mut(&cell.head().serial).filter(|busy| busy.logged < known) {

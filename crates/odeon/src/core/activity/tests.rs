@@ -112,7 +112,8 @@ async fn until<T>(mut found: impl FnMut() -> Option<T>) -> T {
 #[tokio::test]
 async fn every_message_and_error_is_counted_once_while_reports_are_taken() {
     let system = System::local().in_memory();
-    let (clerk, slow) = (system.create::<Clerk>(()).await.unwrap(), system.create::<Slow>(()).await.unwrap());
+    let clerk = system.create::<Clerk>(()).await.unwrap();
+    let slow = system.create::<Slow>(()).await.unwrap();
     let mut totals = BTreeMap::<String, HandlerActivity>::new();
     for round in 0..20 {
         for _ in 0..500 {
@@ -123,7 +124,8 @@ async fn every_message_and_error_is_counted_once_while_reports_are_taken() {
         let report = system.inner.activity.report(system.inner.scheduler.take_counts(), |_| true);
         report.handlers.iter().for_each(|figures| totals.entry(figures.type_name.clone()).or_default().merge(figures));
     }
-    let (clerk, slow) = (&totals["test.clerk"], &totals["test.slow"]);
+    let clerk = &totals["test.clerk"];
+    let slow = &totals["test.slow"];
     assert_eq!((clerk.count, clerk.errors, slow.count), (20 * 501, 10, 20));
     assert!(clerk.handler.count() > 0 && clerk.queue.count() > 0 && slow.queue.count() == 19, "{totals:?}");
 }
@@ -148,12 +150,16 @@ async fn computing_after_an_await_counts_as_work() {
 async fn a_handler_without_progress_is_stuck_until_it_is_killed() {
     let system = System::local().in_memory();
     let [front, back, _idle] = [(); 3].map(|()| system.create::<Clerk>(()).into_future());
-    let (front, back, _idle) = (front.await.unwrap(), back.await.unwrap(), _idle.await.unwrap());
+    let front = front.await.unwrap();
+    let back = back.await.unwrap();
+    let _idle = _idle.await.unwrap();
     front.tell(AskToHang(back.clone())).await.unwrap();
     for _ in 0..3 {
         front.tell(Work(false)).await.unwrap();
     }
-    let (inner, began, mut busy) = (&system.inner, Instant::now(), BusyActors::default());
+    let inner = &system.inner;
+    let began = Instant::now();
+    let mut busy = BusyActors::default();
     let stuck = until(|| {
         busy = BusyActors::default();
         assert_eq!(busy.scan(inner, began), [], "nothing is stuck when it is first seen");
@@ -179,7 +185,8 @@ async fn a_handler_without_progress_is_stuck_until_it_is_killed() {
 #[tokio::test]
 async fn a_probe_waits_for_a_runner_that_is_late() {
     let system = System::local_on(Some(Waker::noop().clone())).in_memory();
-    let (inner, runner) = (system.inner.clone(), HostedRunner::new(&system.inner.scheduler).unwrap());
+    let inner = system.inner.clone();
+    let runner = HostedRunner::new(&system.inner.scheduler).unwrap();
     system.named::<Clerk>("front").tell(AskToHang(system.named("back"))).await.unwrap();
     let cells = until(|| {
         runner.run();

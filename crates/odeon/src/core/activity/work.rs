@@ -36,7 +36,8 @@ struct ActorWork {
 impl WorkLog {
     /// Adds a sample. `actor` is `None` for an anonymous actor.
     pub(super) fn add(&mut self, actor: Option<Serial>, WorkSample { nanos, is_remote, weight }: WorkSample) {
-        let (transport, handler) = (REMOTE_MESSAGE_NANOS * weight, nanos * weight);
+        let transport = REMOTE_MESSAGE_NANOS * weight;
+        let handler = nanos * weight;
         let (nanos, cost_of_moving) = if is_remote { (handler + transport, 0) } else { (handler, transport) };
         self.add_work(actor, ActorWork { nanos, cost_of_moving });
     }

@@ -195,7 +195,8 @@ mod tests {
             MailboxEntry::Message(Envelope::fence(MessageOrigin::Remote(RemoteOrigin::new(flow.clone(), number))))
         };
         let is_stop = |entry: &MailboxEntry| matches!(entry, MailboxEntry::Stop);
-        let (mut queue, mut batch) = (Entries::default(), Entries::default());
+        let mut queue = Entries::default();
+        let mut batch = Entries::default();
         for round in [0, 10] {
             (round..round + 3).for_each(|number| queue.vacant().fill(numbered(number)));
             (0..2).for_each(|_| queue.vacant().fill(MailboxEntry::Stop));

@@ -158,7 +158,8 @@ impl RunningCell<'_> {
     }
 
     fn close(&self) -> Vec<Envelope> {
-        let (mut left, (queue, waiters)) = (Vec::new(), self.head.close());
+        let mut left = Vec::new();
+        let (queue, waiters) = self.head.close();
         waiters.into_iter().for_each(|(_, waker)| waker.wake());
         for entries in [mem::take(&mut self.body().batch), queue] {
             entries.drain(|entry| match entry {

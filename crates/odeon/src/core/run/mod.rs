@@ -564,7 +564,8 @@ impl RunningCell<'_> {
         let system = self.head.system.clone();
         saves.owe(Box::new(move |unsaved| {
             if let Some(error) = unsaved {
-                (returned.reason, returned.text) = (error.reason(), error.text());
+                returned.reason = error.reason();
+                returned.text = error.text();
             }
             system.give_back_to(origin, returned);
         }));

@@ -17,7 +17,8 @@ impl RunningCell<'_> {
     #[cold]
     #[inline(never)]
     pub(super) unsafe fn handle_sampled(&mut self, place: *mut Envelope, table: &'static MessageTable) -> NextStep {
-        let (head, log) = (self.head, &self.head.system.activity);
+        let head = self.head;
+        let log = &self.head.system.activity;
         let sample = self.begin_sample(table);
         // Inspections find the handler of a blocking actor only here, because its thread has no seat.
         if let (Some(sample), None) = (sample, self.seat) {

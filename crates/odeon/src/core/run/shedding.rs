@@ -66,7 +66,8 @@ impl RunningCell<'_> {
         let mut inbox = self.head.inbox.lock();
         let behind = batch.len() - 1 + inbox.queue.len() + inbox.waiters.as_ref().map_or(0, |waiters| waiters.len());
         let newest = batch.iter_mut().chain(inbox.queue.iter_mut()).rev().take(NEWEST).filter_map(deadline_of).min();
-        let (remaining, newest_remaining) = (deadline.since(now), newest.unwrap_or(deadline).since(now));
+        let remaining = deadline.since(now);
+        let newest_remaining = newest.unwrap_or(deadline).since(now);
         Some(Front { message, remaining, behind, newest_remaining, commit: commit.map(Duration::from_nanos) })
     }
 }

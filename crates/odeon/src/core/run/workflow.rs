@@ -130,8 +130,9 @@ impl RunningCell<'_> {
                 self.after(step)
             }
             Some(work @ (DueWork::Reminder | DueWork::TaskOutcome)) => {
+                let (version, _) = saves.versions();
                 // SAFETY: this is the cell's runner (C-1), and nothing is parked.
-                let ((version, _), before) = (saves.versions(), unsafe { self.task.state() });
+                let before = unsafe { self.task.state() };
                 saves.capture(self.task, || before.clone());
                 saves.confirm_existence();
                 saves.begin_handler();

@@ -73,11 +73,14 @@ mod tests {
 
     /// Returns the time spent on captures in `duration`, and the number of messages without one.
     fn run(budget: &mut CaptureBudget, start: u64, duration: u64, (capture, handler): (u64, u64)) -> (u64, u64) {
-        let (mut now, mut spent, mut skipped) = (start, 0, 0);
+        let mut now = start;
+        let mut spent = 0;
+        let mut skipped = 0;
         while now < start + duration {
             if budget.allows(now) {
                 budget.spend(now, now + capture);
-                (now, spent) = (now + capture, spent + capture);
+                now += capture;
+                spent += capture;
             } else {
                 skipped += 1;
             }
@@ -88,7 +91,8 @@ mod tests {
 
     #[test]
     fn a_saturated_actor_with_a_large_state_spends_only_its_share() {
-        let (mut budget, capture) = (CaptureBudget::default(), 1_000_000);
+        let mut budget = CaptureBudget::default();
+        let capture = 1_000_000;
         // A long quiet period does not raise the limit.
         for start in [SECOND, 1000 * SECOND] {
             let (spent, _) = run(&mut budget, start, SECOND, (capture, 10_000));

@@ -158,7 +158,8 @@ impl AnySlot for HeldSlot {
     }
 
     fn answer_wire(&self, written: &WrittenAs, bytes: &[u8]) {
-        let (written, bytes) = (written.clone(), bytes.to_vec());
+        let written = written.clone();
+        let bytes = bytes.to_vec();
         self.answer_after_commits(move |slot| slot.answer_wire(&written, &bytes));
     }
 

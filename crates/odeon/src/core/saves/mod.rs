@@ -549,7 +549,8 @@ impl ActorSaves {
         self.encodings.clear();
         self.workflow.close(&Error::ActorStopped { text: "the actor was deactivated".to_owned(), may_have_run: true });
         let mut state = self.lock();
-        (state.carried, state.handled) = (Vec::new(), None);
+        state.carried = Vec::new();
+        state.handled = None;
         state.machine.last_committed().filter(|_| !state.has_sends())
     }
 

@@ -146,8 +146,8 @@ impl SaveReceipt {
         }
         if let Some(system) = self.saves.system.upgrade() {
             system.saving_bytes.remove(self.size);
-            let (mean, latency) =
-                (system.commit_nanos.load(Ordering::Relaxed), clock::coarse().saturating_sub(self.sent_at));
+            let mean = system.commit_nanos.load(Ordering::Relaxed);
+            let latency = clock::coarse().saturating_sub(self.sent_at);
             system.commit_nanos.store((3 * mean + latency) / 4, Ordering::Relaxed);
         }
         self.saves.answered(self.cell.upgrade().as_ref(), self.save, self.size, &result);

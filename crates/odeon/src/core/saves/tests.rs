@@ -111,7 +111,8 @@ fn sv1_an_urgent_save_that_is_postponed_or_refused_does_not_wait_for_the_lazy_ti
 #[test]
 fn sv2_an_automatic_save_waits_for_the_latest_save() {
     let mut machine = machine(true);
-    let (first, second) = (change_and_save(&mut machine, 1), change_and_save(&mut machine, 2));
+    let first = change_and_save(&mut machine, 1);
+    let second = change_and_save(&mut machine, 2);
     assert_eq!((first.number, second.number), (1, 2));
     machine.change();
     machine.answered(first, Ok(()));
@@ -123,7 +124,8 @@ fn sv2_an_automatic_save_waits_for_the_latest_save() {
 #[test]
 fn sv2_a_later_save_makes_up_for_an_earlier_one() {
     let mut machine = machine(true);
-    let (first, second) = (change_and_save(&mut machine, 1), change_and_save(&mut machine, 2));
+    let first = change_and_save(&mut machine, 1);
+    let second = change_and_save(&mut machine, 2);
     machine.answered(second, Ok(()));
     machine.answered(first, Err(&error(Reason::NoQuorum)));
     assert!(machine.is_clean() && !machine.is_failing());
@@ -131,7 +133,8 @@ fn sv2_a_later_save_makes_up_for_an_earlier_one() {
 
 #[test]
 fn sv3_replies_wait_through_a_failed_save_for_the_retry() {
-    let (mut machine, mut owed) = (machine(true), OwedQueue::new());
+    let mut machine = machine(true);
+    let mut owed = OwedQueue::new();
     let save = change_and_save(&mut machine, 1);
     owed.push(machine.version(), 1);
     machine.answered(save, Err(&error(Reason::NoQuorum)));
@@ -149,7 +152,8 @@ fn sv3_replies_wait_through_a_failed_save_for_the_retry() {
 
 #[test]
 fn sv3_an_unsavable_state_fails_the_replies_that_no_save_covers() {
-    let (mut machine, mut owed) = (machine(true), OwedQueue::new());
+    let mut machine = machine(true);
+    let mut owed = OwedQueue::new();
     let save = change_and_save(&mut machine, 1);
     owed.push(machine.version(), 1);
     machine.change();
@@ -178,7 +182,8 @@ fn sv3_an_actor_whose_retry_is_too_large_takes_messages_again() {
 #[test]
 fn sv3_after_the_end_only_the_save_in_flight_can_release_replies() {
     for (result, expected) in [(Ok(()), None), (Err(&error(Reason::NoQuorum)), Some(Reason::ActorStopped))] {
-        let (mut machine, mut owed) = (machine(true), OwedQueue::new());
+        let mut machine = machine(true);
+        let mut owed = OwedQueue::new();
         let save = change_and_save(&mut machine, 1);
         let covered = machine.version();
         owed.push(covered, 1);
@@ -195,7 +200,8 @@ fn sv3_after_the_end_only_the_save_in_flight_can_release_replies() {
 
 #[test]
 fn sv3_a_fenced_save_fails_every_uncommitted_reply() {
-    let (mut machine, mut owed) = (machine(true), OwedQueue::new());
+    let mut machine = machine(true);
+    let mut owed = OwedQueue::new();
     let save = change_and_save(&mut machine, 1);
     machine.change();
     owed.push(machine.version(), 1);
@@ -205,7 +211,8 @@ fn sv3_a_fenced_save_fails_every_uncommitted_reply() {
 
 #[test]
 fn sv4_a_fence_completes_after_the_replies_before_it_have_been_sent() {
-    let (mut machine, mut owed) = (machine(true), OwedQueue::new());
+    let mut machine = machine(true);
+    let mut owed = OwedQueue::new();
     assert_eq!(owed.push_fence('a'), Some('a'));
     let first = change_and_save(&mut machine, 1);
     owed.push(machine.version(), 1);
@@ -224,7 +231,8 @@ fn sv4_a_fence_completes_after_the_replies_before_it_have_been_sent() {
 
 #[test]
 fn sv4_a_fence_waits_for_a_batch_that_another_thread_is_sending() {
-    let (mut machine, mut owed) = (machine(true), OwedQueue::new());
+    let mut machine = machine(true);
+    let mut owed = OwedQueue::new();
     for reply in [1, 2] {
         let save = change_and_save(&mut machine, reply);
         owed.push(machine.version(), reply);
@@ -240,8 +248,11 @@ proptest! {
     /// The model's state is a counter, and each reply reveals its value.
     #[test]
     fn no_reply_reveals_an_uncommitted_change_and_none_waits_for_ever(events in prop::collection::vec(0..7_u8, 0..60)) {
-        let (mut machine, mut owed) = (machine(true), OwedQueue::<u64, ()>::new());
-        let (mut value, mut stored, mut in_flight) = (0, 0, Vec::new());
+        let mut machine = machine(true);
+        let mut owed = OwedQueue::<u64, ()>::new();
+        let mut value = 0;
+        let mut stored = 0;
+        let mut in_flight = Vec::new();
         // At the end the store accepts everything.
         for event in events.into_iter().chain([3, 6, 1].repeat(64)) {
             match event {

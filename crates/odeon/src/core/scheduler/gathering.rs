@@ -40,7 +40,8 @@ impl Scheduler {
 
 impl Drop for Gathering<'_> {
     fn drop(&mut self) {
-        let (scheduler, deferred) = (self.scheduler, DEFERRED.replace(self.before));
+        let scheduler = self.scheduler;
+        let deferred = DEFERRED.replace(self.before);
         for _ in 0..deferred.ready_cells.min(scheduler.runners) {
             scheduler.wake_for_injected();
         }
@@ -82,7 +83,8 @@ mod tests {
 
     #[test]
     fn a_batch_flushes_its_own_queue_once_and_only_if_it_has_frames() {
-        let (scheduler, flushes) = (Scheduler::new(1, false, None), Arc::<AtomicUsize>::default());
+        let scheduler = Scheduler::new(1, false, None);
+        let flushes = Arc::<AtomicUsize>::default();
         let counted = flushes.clone();
         scheduler.set_outgoing(7, move || _ = counted.fetch_add(1, Ordering::Relaxed));
         drop(scheduler.gather());

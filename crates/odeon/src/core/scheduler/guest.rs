@@ -57,7 +57,8 @@ impl Guest {
 
     /// Returns whether cells are ready, and few enough for this thread.
     pub(crate) fn has_little_to_do(&self) -> bool {
-        let (scheduler, seat) = (&*self.runner.scheduler, self.seat());
+        let scheduler = &*self.runner.scheduler;
+        let seat = self.seat();
         // The monitor of a scheduler that has stopped would not replace this thread (GU-2).
         let is_watched = seat.awake.load(Ordering::Relaxed) && !scheduler.stopped.load(Ordering::Relaxed);
         is_watched && seat.quick.load(Ordering::Relaxed) && (1..=FEW).contains(&scheduler.injector.len())

@@ -80,12 +80,14 @@ impl HostedRunner {
 
     /// Runs the ready actors for about a millisecond. If work remains, the event loop is woken again.
     pub fn run(&self) {
-        let (runner, scheduler) = (&*self.0, &*self.0.scheduler);
+        let runner = &*self.0;
+        let scheduler = &*self.0.scheduler;
         if !runner.has_work() || scheduler.stopped.load(Ordering::Relaxed) {
             return;
         }
         let _tokio = scheduler.tokio.get().map(tokio::runtime::Handle::enter);
-        let (seat, until) = (scheduler.here(runner.seat), clock::fine() + clock::nanos(SLICE));
+        let seat = scheduler.here(runner.seat);
+        let until = clock::fine() + clock::nanos(SLICE);
         seat.awake.store(true, Ordering::SeqCst);
         scheduler.wake_monitor();
         let seated = Seated::new(runner);

@@ -461,7 +461,8 @@ fn woken(cell: &(dyn AnyCell + 'static)) -> bool {
 #[inline]
 pub(crate) fn with_scratch<T>(call: impl FnOnce(&mut Scratch) -> T) -> T {
     SCRATCH.with(|kept| {
-        let (mut kept, mut new) = (kept.try_borrow_mut().ok(), None);
+        let mut kept = kept.try_borrow_mut().ok();
+        let mut new = None;
         call(kept.as_deref_mut().unwrap_or_else(|| new.insert(Scratch::new())))
     })
 }

@@ -71,7 +71,8 @@ impl Scheduler {
                 }
                 continue;
             }
-            let (activations, progress) = (seat.activations.load(Ordering::Relaxed), seat.progress());
+            let activations = seat.activations.load(Ordering::Relaxed);
+            let progress = seat.progress();
             if seen.activations == activations {
                 // The runner has been running the same actor since the last tick.
                 seat.hurry.store(true, Ordering::Relaxed);
@@ -94,7 +95,8 @@ impl Scheduler {
     /// Adds a spare runner for one whose handler blocks its thread, and logs which handler that is.
     fn replace(self: &Arc<Self>, seat: &RunnerSeat) {
         // Read these first, because the handler may return at any moment and the runner then takes another actor.
-        let (serial, message) = (seat.serial.load(Ordering::Relaxed), seat.table());
+        let serial = seat.serial.load(Ordering::Relaxed);
+        let message = seat.table();
         self.blocked.fetch_add(1, Ordering::SeqCst);
         self.blocking_seen.fetch_add(1, Ordering::Relaxed);
         let actor = self.label.get().and_then(|label| label(serial)).unwrap_or_else(|| format!("actor {serial}"));

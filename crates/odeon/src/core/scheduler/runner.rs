@@ -69,8 +69,10 @@ impl Runner {
     #[inline(never)]
     fn relieve(&self) {
         let scheduler = &*self.scheduler;
-        let (mut waiting, here) = (self.waiting.get(), scheduler.here(self.seat));
-        let (queued, injected) = (self.queue.len(), !scheduler.injector.is_empty());
+        let mut waiting = self.waiting.get();
+        let here = scheduler.here(self.seat);
+        let queued = self.queue.len();
+        let injected = !scheduler.injector.is_empty();
         if queued == 0 && !injected {
             if waiting.ahead > 0 || waiting.injected_since > 0 {
                 self.waiting.set(RunnerBacklog::default());
@@ -81,7 +83,8 @@ impl Runner {
         let now = clock::fine();
         // The observed cell has had its turn, on this runner or on another.
         if waiting.ahead == 0 || queued == 0 {
-            (waiting.ahead, waiting.since) = (queued, now);
+            waiting.ahead = queued;
+            waiting.since = now;
             here.late.store(false, Ordering::Relaxed);
         }
         waiting.injected_since = if !injected {
@@ -95,7 +98,8 @@ impl Runner {
         let late = waiting.ahead > 0 && is_late(waiting.since);
         if late || injected && is_late(waiting.injected_since) {
             here.late.store(late, Ordering::Relaxed);
-            (waiting.since, waiting.injected_since) = (now, 0);
+            waiting.since = now;
+            waiting.injected_since = 0;
             scheduler.wake_one();
         }
         self.waiting.set(waiting);
@@ -149,7 +153,8 @@ impl Runner {
             self.scheduler.blocked.fetch_sub(1, Ordering::SeqCst);
         }
         if here.unsent.load(Ordering::Relaxed) {
-            let (turns, (least, most)) = (self.unsent_turns.get() + 1, UNSENT_TURNS);
+            let turns = self.unsent_turns.get() + 1;
+            let (least, most) = UNSENT_TURNS;
             self.unsent_turns.set(turns);
             let has_waited = turns >= most || turns >= least && u64::from(turns) * self.pace.get() >= UNSENT_NANOS;
             if self.turn_over.get() || has_waited {

@@ -77,14 +77,15 @@ impl WorkflowState {
         if self.staged.is_empty() {
             return;
         }
-        let (now, (version, _)) = (head.system.clock.now(), saves.versions());
+        let now = head.system.clock.now();
+        let (version, _) = saves.versions();
         let overflows = self.outbox.overflows_with(self.size_of_staged_deliveries());
         for change in mem::take(&mut self.staged) {
             match change {
                 Change::Remind { key, due, period, cron, message } => {
                     let message = self.keep_shape(message);
-                    let (earlier, is_starting) =
-                        (self.record.reminders.get(&key).cloned(), !saves.workflow.has(STARTED));
+                    let earlier = self.record.reminders.get(&key).cloned();
+                    let is_starting = !saves.workflow.has(STARTED);
                     match cron {
                         Some(cron) => reminders::set_cron(&mut self.record, key.clone(), message, due, cron),
                         None => reminders::set(&mut self.record, key.clone(), message, (due, period), is_starting),
@@ -144,7 +145,8 @@ impl WorkflowState {
 
     /// Returns the size that the staged deliveries have in the overflow.
     pub(super) fn stored_size_of_staged_deliveries(&self) -> usize {
-        let (mut batch, mut bytes) = (DeliveryBatch::default(), 0);
+        let mut batch = DeliveryBatch::default();
+        let mut bytes = 0;
         for (to, is_to_durable, message) in self.staged_deliveries() {
             if batch.is_full() {
                 bytes += mem::take(&mut batch).bytes.len();

@@ -96,7 +96,8 @@ impl Workflow<'_> {
 pub(crate) async fn erase(cell: Arc<dyn AnyCell>) -> Result {
     let head = cell.head();
     let Some(saves) = &head.saves else { return Ok(()) };
-    let ((waiter, saved), (version, committed)) = (oneshot::channel(), saves.versions());
+    let (waiter, saved) = oneshot::channel();
+    let (version, committed) = saves.versions();
     let keeps_acknowledged = saves.policy.always || committed >= version;
     let remains = Workflow::open(&cell, saves).remains();
     saves.erase(&cell, remains, waiter);
@@ -157,7 +158,8 @@ mod tests {
     async fn a_failed_deletion_is_not_reported_as_lost_changes() {
         let folder = tempfile::tempdir().unwrap();
         let system = System::local().keep_states_in(folder.path()).unwrap();
-        let (total, file) = (system.named::<Total>("a"), folder.path().join("test.total%2fa.state"));
+        let total = system.named::<Total>("a");
+        let file = folder.path().join("test.total%2fa.state");
         total.ask(Add).await.unwrap();
         fs::remove_file(&file).and_then(|()| fs::create_dir(&file)).unwrap();
         system.delete(&total).await.unwrap_err();

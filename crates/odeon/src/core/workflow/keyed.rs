@@ -98,7 +98,8 @@ impl Workflow<'_> {
         let head = self.head;
         let (entry, written, bytes) = match message {
             KeyedMessage::Typed(sent) => {
-                let (entry, value) = (message::handler_of(head, &sent.message)?, &sent.message.value);
+                let entry = message::handler_of(head, &sent.message)?;
+                let value = &sent.message.value;
                 let shape =
                     (value.fingerprint != entry.ask.fingerprint).then(|| crate::shape::Shape::read(&sent.shape.0));
                 (entry, WrittenAs::sent(value.fingerprint, shape.flatten()), &value.bytes.0[..])
@@ -143,7 +144,8 @@ impl Workflow<'_> {
             chain: outer.and_then(|outer| outer.chain.clone()),
             message: entry.ask.name,
         };
-        let (cell, owner) = (Arc::downgrade(self.cell), ptr::from_ref(self.saves).addr());
+        let cell = Arc::downgrade(self.cell);
+        let owner = ptr::from_ref(self.saves).addr();
         let (outcome, fates) = Default::default();
         let slot = Arc::new(RecordingSlot { facts, entry, codec: written.codec, cell, owner, outcome, fates });
         let envelope = message::decode(head, entry, (&written, bytes), Some(ReplyHandle::new(slot.clone())))?;

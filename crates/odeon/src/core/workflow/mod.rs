@@ -270,7 +270,8 @@ impl WorkflowSlot {
             };
             let (outbox, receipts, writer) = reader.load(&mut record, Time::from_nanos(head.system.clock.monotonic()));
             let mut state = self.lock();
-            (state.outbox, state.receipts) = (outbox, receipts);
+            state.outbox = outbox;
+            state.receipts = receipts;
             state.overflow = root.map(|root| OverflowTable::new(head, writer, root));
             tasks::load(head, &mut record);
             // Release 0.1.2 stores no ages, so they count from now.

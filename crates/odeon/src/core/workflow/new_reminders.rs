@@ -59,7 +59,8 @@ impl Workflow<'_> {
         let has_store_recovered = || committed > new.held_at && clock::fine() >= new.holds_until;
         if must_wait && (!slot.has_waiting_reminder() || has_store_recovered()) {
             let until = clock::fine() + clock::nanos(HOLD);
-            (new.holds_until, new.held_at) = (until, committed);
+            new.holds_until = until;
+            new.held_at = committed;
             self.head.system.timers.arm(until + clock::nanos(ALARM_SLACK), alarm(self.cell, signal));
         }
         slot.set(REMINDER_WAITS, must_wait);

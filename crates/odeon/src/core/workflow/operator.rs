@@ -34,7 +34,8 @@ impl Workflow<'_> {
     }
 
     fn intervene(&mut self, intervention: &Intervention) -> Result {
-        let (name, state) = (self.head.label(), &mut *self.state);
+        let name = self.head.label();
+        let state = &mut *self.state;
         let refused = |error| match error {
             InterventionError::Unknown(_) => Error::NoSuchActor(format!("{name}: {error}")),
             InterventionError::Behind(_)

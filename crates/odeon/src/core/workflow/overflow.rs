@@ -43,9 +43,10 @@ pub(super) async fn read(head: &Head, saved: &[u8], expected: Overflow) -> Resul
     };
     let table = StoredTable::overflow(saved).transpose();
     let table = table.map_err(|why| failed(Reason::Decode, &format!("their table {why}")))?;
-    let (root, pages) = (table.map(|table| table.root).unwrap_or_default(), ActorPages::of(head));
-    let (mut cursor, mut reader) =
-        (Cursor::new(&root, KeyRange::default(), Order::Ascending), OverflowReader::default());
+    let root = table.map(|table| table.root).unwrap_or_default();
+    let pages = ActorPages::of(head);
+    let mut cursor = Cursor::new(&root, KeyRange::default(), Order::Ascending);
+    let mut reader = OverflowReader::default();
     while let Some(rows) =
         cursor.next_rows(&pages).await.map_err(Refusal::from).map_err(|why| failed(why.reason, &why.text))?
     {

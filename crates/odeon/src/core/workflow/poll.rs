@@ -109,7 +109,8 @@ impl Workflow<'_> {
 
     /// Drops the receipts that have expired, and takes the next deliveries from the backlog.
     fn drain(&mut self) {
-        let (time, state) = (self.head.system.clock.now(), &mut *self.state);
+        let time = self.head.system.clock.now();
+        let state = &mut *self.state;
         let has_expired = state.receipts.expire(&mut state.record, time);
         let is_refilled = state.record.overflow.deliveries > 0
             && !state.refill_waits
@@ -128,9 +129,12 @@ impl Workflow<'_> {
         // The requests count as sent by a task of the actor, because the actor does not wait for them.
         let _task = current::enter_task(self.head);
         let waker = Waker::from(Arc::new(Signal(Arc::downgrade(self.cell))));
-        let (mut cx, name) = (Context::from_waker(&waker), self.name());
+        let mut cx = Context::from_waker(&waker);
+        let name = self.name();
         self.take_answers(0, &mut cx);
-        let (now, next_version, state) = (self.monotonic(), self.saves.versions().0 + 1, &mut *self.state);
+        let now = self.monotonic();
+        let next_version = self.saves.versions().0 + 1;
+        let state = &mut *self.state;
         if state.outbox.announce(&mut state.record, next_version, (now, self.head.system.clock.now())) {
             self.note_housekeeping(true);
         }
@@ -148,7 +152,8 @@ impl Workflow<'_> {
 
     /// Polls the attempts from an index on. Returns whether any of them has finished.
     fn take_answers(&mut self, from: usize, cx: &mut Context<'_>) -> bool {
-        let (mut index, mut has_answers) = (from, false);
+        let mut index = from;
+        let mut has_answers = false;
         while let Some((_, ask)) = self.state.attempts.get_mut(index) {
             let Poll::Ready(outcome) = Pin::new(ask).poll(cx) else {
                 index += 1;
@@ -161,7 +166,8 @@ impl Workflow<'_> {
                 may_have_run: error.may_have_run(),
             });
             let is_urgent = self.state.outbox.pressure() >= Pressure::High && outcome.is_ok();
-            let (version, now) = (self.note_housekeeping(is_urgent), self.monotonic());
+            let version = self.note_housekeeping(is_urgent);
+            let now = self.monotonic();
             let state = &mut *self.state;
             state.outbox.answered(&mut state.record, &ids, &outcome, (version, now));
             self.log_if_stuck(&ids);
@@ -199,7 +205,8 @@ impl Workflow<'_> {
             && *failures >= STUCK_FAILURES
             && failures.is_power_of_two()
         {
-            let (actor, delivery) = (self.head.label(), &*message.name);
+            let actor = self.head.label();
+            let delivery = &*message.name;
             tracing::warn!(%actor, %to, delivery, failures, error, "a delivery keeps failing and will be retried");
         }
     }
@@ -213,7 +220,8 @@ impl Workflow<'_> {
             true => URGENT_HOUSEKEEPING_DELAY,
             false => HOUSEKEEPING_DELAY,
         };
-        let (at, version) = (time.monotonic() + clock::nanos(delay), self.saves.versions().0 + 1);
+        let at = time.monotonic() + clock::nanos(delay);
+        let version = self.saves.versions().0 + 1;
         let at = self.state.housekeeping.map_or(at, |(_, earlier)| earlier.min(at));
         self.state.housekeeping = Some((version, at));
         version
@@ -239,7 +247,8 @@ impl Workflow<'_> {
 
     /// Queues a tick if work is due, and sets the alarm for the next work.
     pub(super) fn schedule(&mut self) {
-        let (time, due) = (&self.head.system.clock, self.next_due());
+        let time = &self.head.system.clock;
+        let due = self.next_due();
         let is_due = due.is_some_and(|due| due <= time.now());
         let has_work =
             is_due || self.next_for_hook().is_some() || self.has_rejected_for_hook() || self.has_task_outcome();
@@ -251,7 +260,8 @@ impl Workflow<'_> {
         let is_full = self.state.outbox.pressure() >= Pressure::Full;
         self.saves.workflow.set(FULL, is_full);
         self.state.waits_until.take_if(|_| !is_full);
-        let (now, record) = (self.monotonic(), &self.state.record);
+        let now = self.monotonic();
+        let record = &self.state.record;
         let awaits_expiry = (record.is_deleting || record.overflow.receipts > 0) && self.may_drain();
         let receipts = self.state.receipts.next_expiry().filter(|_| awaits_expiry);
         let times = [

@@ -36,7 +36,8 @@ pub(crate) struct Request {
 
 impl Request {
     pub(crate) fn unpack(mut envelope: Envelope) -> Option<Self> {
-        let (asker, origin) = (envelope.handle().map(mem::take).unwrap_or_default(), mem::take(&mut envelope.origin));
+        let asker = envelope.handle().map(mem::take).unwrap_or_default();
+        let origin = mem::take(&mut envelope.origin);
         let Builtin(body) = envelope.into_message().ok()?;
         Some(Self { body, asker, origin })
     }

@@ -224,7 +224,8 @@ impl Workflow<'_> {
     }
 
     fn fail_reminder(&mut self, key: Arc<str>, reminder: Reminder, error: &str) {
-        let (actor, failures) = (self.head.label(), reminder.failures + 1);
+        let actor = self.head.label();
+        let failures = reminder.failures + 1;
         tracing::warn!(%actor, reminder = &*key, failures, error, "a reminder failed and will be retried");
         self.report_if_delayed(reminder.due);
         reminders::fail(&mut self.state.record, key, reminder, error, self.head.system.clock.now());
@@ -234,7 +235,8 @@ impl Workflow<'_> {
     /// [`Self::begin_reminder`].
     pub(crate) fn begin_returned(&mut self, version: u64, before: Option<Vec<u8>>) -> Option<Returned> {
         let before = before.map(|state| self.checkpoint(version, state));
-        let ((version, _), state) = (self.saves.versions(), &mut *self.state);
+        let (version, _) = self.saves.versions();
+        let state = &mut *self.state;
         let from_outbox = state.outbox.take_returned(&mut state.record, version);
         let is_new = from_outbox.is_some();
         let delivery = from_outbox.or_else(|| take_rejected(&mut state.record))?;
@@ -245,7 +247,9 @@ impl Workflow<'_> {
         // A handler's error is a normal part of a workflow. The other reasons are usually mistakes.
         let ReturnedDelivery { to, message, rejection, .. } = &delivery;
         if rejection.reason != Reason::Failed {
-            let (actor, delivery, error) = (self.head.label(), &*message.name, &*rejection.text);
+            let actor = self.head.label();
+            let delivery = &*message.name;
+            let error = &*rejection.text;
             tracing::warn!(%actor, %to, delivery, error, "a delivery was returned to its sender");
         }
         let returned = self.returned_from(delivery);
@@ -262,7 +266,8 @@ impl Workflow<'_> {
     ) -> Returned {
         self.state.returns.iter_mut().for_each(|pending| pending.is_returned |= pending.id == id);
         let shape = self.state.record.shapes.get(&message.value.fingerprint).cloned().unwrap_or_default();
-        let (written, bytes) = (message::written_as(&message.value, &shape, 0), message.value.bytes.0.to_vec());
+        let written = message::written_as(&message.value, &shape, 0);
+        let bytes = message.value.bytes.0.to_vec();
         let Rejection { reason, text, may_have_run } = rejection;
         let body = ReturnedBody::Wire { type_id: message.type_id, written, bytes };
         Returned { body, reason, text, to, may_have_run }
@@ -276,7 +281,8 @@ impl Workflow<'_> {
 
     /// Applies the outcome of a handler or hook. Returns whether the workflow has to be polled before the next message.
     pub(crate) fn end_step(&mut self, failure: Option<&str>) -> bool {
-        let (job, is_rolled_back) = (self.state.job.take(), mem::take(&mut self.state.is_rolled_back));
+        let job = self.state.job.take();
+        let is_rolled_back = mem::take(&mut self.state.is_rolled_back);
         if job.is_none() && self.state.staged.is_empty() && !self.saves.workflow.is_strict() {
             return self.state.record.is_deleting;
         }

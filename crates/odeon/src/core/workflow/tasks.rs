@@ -144,15 +144,17 @@ impl Workflow<'_> {
 
     /// Refuses a message that is known to add tasks, if the actor has too many. The other messages may be needed to cancel some.
     pub(super) fn check_task_room(&self, message_type: u64) -> Result {
-        let (kind, adding) = (self.head.kind, &self.head.system.tasks.adding_handlers);
+        let kind = self.head.kind;
+        let adding = &self.head.system.tasks.adding_handlers;
         // A delivery may have a former name of its message.
         let adds_tasks =
             || kind.find(message_type).is_some_and(|entry| adding.lock().contains(&(kind.name, entry.tell.type_id)));
         if !tasks::is_full(&self.state.record) || !adds_tasks() {
             return Ok(());
         }
-        let (name, count, size) =
-            (self.head.label(), self.state.record.tasks.len(), tasks::size(&self.state.record) >> 10);
+        let name = self.head.label();
+        let count = self.state.record.tasks.len();
+        let size = tasks::size(&self.state.record) >> 10;
         Err(Error::Full(format!(
             "{name} has reached its limit of unfinished tasks: {count} with {size} KiB. See `odeon inspect {name}`"
         )))
@@ -177,7 +179,8 @@ impl Workflow<'_> {
     }
 
     pub(super) fn activate_tasks(&mut self) {
-        let (now, state) = (self.head.system.clock.now(), &mut *self.state);
+        let now = self.head.system.clock.now();
+        let state = &mut *self.state;
         state.admit_suspects(self.head, now);
         if tasks::next_retry(&state.record).is_some_and(|retry| retry <= now) {
             self.saves.may_change();
@@ -215,7 +218,8 @@ impl Workflow<'_> {
     }
 
     fn end_attempt(&mut self, key: Arc<str>, result: AttemptResult, limit: u32) {
-        let (has_message, state) = (matches!(result, Ok(Some(_))), &mut *self.state);
+        let has_message = matches!(result, Ok(Some(_)));
+        let state = &mut *self.state;
         state.task_places.remove(&key);
         state.tasks.attempted(&mut state.record, key.clone(), result, (limit, self.head.system.clock.now()));
         if !has_message {

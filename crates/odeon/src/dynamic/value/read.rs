@@ -208,7 +208,8 @@ fn read_untagged<'de, D: Deserializer<'de>>(variants: &Fields, from: D, out: &mu
         (Type::Struct(fields), Some(object)) => object.keys().any(|key| identify(fields, key).is_none()),
         _ => false,
     };
-    let (mut accepted, mut refusals) = (Vec::new(), Vec::new());
+    let mut accepted = Vec::new();
+    let mut refusals = Vec::new();
     for (index, variant) in variants.list.iter().enumerate() {
         match decode_seed(&variant.ty, json.as_bytes()) {
             Ok((bytes, unknown)) => accepted.push((unknown.is_some() || has_extras(&variant.ty), index, bytes)),
@@ -242,7 +243,8 @@ impl<'de> Visitor<'de> for JsonObject<'_> {
 
 /// Appends items until `next` has none, and inserts their number before them.
 fn counted<E: Error>(out: &mut Vec<u8>, mut next: impl FnMut(&mut Vec<u8>) -> Result<Option<()>, E>) -> Result<(), E> {
-    let (start, mut count) = (out.len(), 0_usize);
+    let start = out.len();
+    let mut count = 0_usize;
     while next(out)?.is_some() {
         count += 1;
         // Items may take no bytes of the input, so its size does not bound them.

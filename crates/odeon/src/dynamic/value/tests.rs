@@ -63,7 +63,8 @@ fn order_type() -> Type {
 }
 
 fn assert_twin<T: Schema>(value: &T, ty: Type) {
-    let (name, ty) = (std::any::type_name::<T>(), ValueType::new("twin", ty));
+    let name = std::any::type_name::<T>();
+    let ty = ValueType::new("twin", ty);
     let [bytes, json] = [Codec::Postcard, Codec::Json].map(|codec| wire::write(codec, value).unwrap());
     assert_eq!(ty.named_shape(), ShapeWriter::named_shape::<T>(), "{name}");
     assert_eq!(ty.read_json(&json, UnknownFields::Refuse).unwrap(), bytes, "{name}");
@@ -103,7 +104,8 @@ fn bytes_that_look_like_a_nan_are_sent_unchanged() {
 }
 
 fn read_order(ty: Type) -> Result<String> {
-    let (ty, written) = (ValueType::new("Order", ty), WrittenAs::shaped(1, Some(ShapeWriter::parsed::<Order>())));
+    let ty = ValueType::new("Order", ty);
+    let written = WrittenAs::shaped(1, Some(ShapeWriter::parsed::<Order>()));
     let bytes = ty.read(&written, &wire::write(Codec::Postcard, &order())?)?;
     Ok(String::from_utf8(ty.write_json(&bytes)?).unwrap())
 }

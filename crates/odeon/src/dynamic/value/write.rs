@@ -46,7 +46,8 @@ fn serialize_with<S: Serializer>(ty: &Type, bytes: &[u8], hidden: Hidden, to: S)
         return NextValue(ty, &RefCell::new(Postcard::from_bytes(bytes)), hidden).serialize(to);
     }
     // Serde cannot write bytes without their length, but postcard writes the eight bytes of an `f64` as they are.
-    let (mut tuple, (words, rest)) = (to.serialize_tuple(0)?, bytes.as_chunks());
+    let mut tuple = to.serialize_tuple(0)?;
+    let (words, rest) = bytes.as_chunks();
     words.iter().try_for_each(|word| tuple.serialize_element(&f64::from_le_bytes(*word)))?;
     rest.iter().try_for_each(|byte| tuple.serialize_element(byte))?;
     tuple.end()

@@ -191,7 +191,8 @@ impl<K> SenderFlow<K> {
             Via::Place(place) => FlowRoute::Place(place, 0),
             Via::Agent => FlowRoute::Agent,
         };
-        let (sequence, wide) = (self.fence(ways), self.window > FLOW_FIRST_WINDOW);
+        let sequence = self.fence(ways);
+        let wide = self.window > FLOW_FIRST_WINDOW;
         Some(FlowNumbers { flow: id, sequence, opens: false, route, report: true, wide, within_first: false })
     }
 }
@@ -391,7 +392,9 @@ impl<K: Lane> Sending<K> {
     /// Records the outcome of `count` messages, starting at sequence number `first`. Messages that already have an outcome are ignored.
     pub(crate) fn end(&mut self, id: u32, (first, count): (u32, u32), end: SentEnd) -> News<K> {
         let Some(flow) = self.flows.get_mut(&id) else { return News::default() };
-        let (large, base, had_fence) = (flow.large.len(), flow.base, flow.fencing.is_some());
+        let large = flow.large.len();
+        let base = flow.base;
+        let had_fence = flow.fencing.is_some();
         let before = flow.outstanding();
         let ended = flow.settle(first, count);
         if ended > 0 {
@@ -449,7 +452,8 @@ impl<K: Lane> Sending<K> {
     /// Limits a flow to the initial window from now on, because it carries a message that is not small.
     pub(crate) fn narrow(&mut self, id: u32) {
         if let Some(flow) = self.flows.get_mut(&id) {
-            (flow.window, flow.is_heavy) = (FLOW_FIRST_WINDOW, true);
+            flow.window = FLOW_FIRST_WINDOW;
+            flow.is_heavy = true;
         }
     }
 
@@ -560,7 +564,8 @@ impl<K: Lane> Sending<K> {
     pub(crate) fn lose(&mut self) -> Vec<Waker> {
         let outstanding = self.outstanding();
         count_ends(&mut self.counts, SentEnd::Unsettled, outstanding);
-        (self.last, self.bytes) = (None, 0);
+        self.last = None;
+        self.bytes = 0;
         self.ids.clear();
         self.orders.clear();
         self.named.clear();

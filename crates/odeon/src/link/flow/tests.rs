@@ -146,7 +146,8 @@ fn a_flow_with_a_larger_message_keeps_its_initial_window() {
 #[test]
 fn windows_shrink_as_more_receivers_fall_behind() {
     for bytes in [64, 1_000, 100_000] {
-        let (mut sending, mut sent) = (Sending::new(1, 1), 0);
+        let mut sending = Sending::new(1, 1);
+        let mut sent = 0;
         for round in 0..FLOW_FIRST_WINDOW {
             for key in 0..1_000 {
                 match sending.send(&key, AGENT) {
@@ -156,7 +157,8 @@ fn windows_shrink_as_more_receivers_fall_behind() {
             }
             sent = sending.outstanding();
         }
-        let (most, least) = (sent * bytes as u64, 1_000 * bytes as u64);
+        let most = sent * bytes as u64;
+        let least = 1_000 * bytes as u64;
         assert!(most <= least.max(32 << 20), "{sent} messages of {bytes} bytes");
         assert!(sent >= 1_000 * u64::from(FLOW_FIRST_WINDOW).min((1 << 20) / least), "{sent} of {bytes} bytes");
         let ids: Vec<_> = sending.ids.values().copied().collect();
@@ -170,7 +172,8 @@ fn windows_shrink_as_more_receivers_fall_behind() {
 #[test]
 fn a_flow_to_a_name_or_a_troupe_keeps_its_initial_window() {
     for to in [FlowTarget::Name("test/a".into()), FlowTarget::Troupe(at_place(1))] {
-        let (mut sending, key) = (Sending::new(1, 1), FlowKey { from: Serial(1), to, lane: 0 });
+        let mut sending = Sending::new(1, 1);
+        let key = FlowKey { from: Serial(1), to, lane: 0 };
         (0..FLOW_FIRST_WINDOW).for_each(|_| _ = go(sending.send(&key, AGENT)));
         sending.widen(1);
         assert_eq!(sending.send(&key, AGENT), SendStep::Wait);
@@ -199,7 +202,8 @@ fn parallel_flows_share_an_ordering_id_while_any_is_open() {
     const ORDER: u32 = (1 << FLOW_ORDER_BITS) - 1;
     let mut sending = Sending::new(3, 16);
     let mut open = |key| go(sending.send(&key, AGENT)).flow;
-    let (first, other) = (open(('a', 0)), open(('b', 0)));
+    let first = open(('a', 0));
+    let other = open(('b', 0));
     let beside = [open(('a', 1)), open(('a', LANES_MAX))];
     assert!(beside.iter().all(|flow| *flow != first && flow & ORDER == first && flow % 16 == 3));
     assert_ne!(other & ORDER, first);
@@ -426,7 +430,8 @@ fn a_message_is_counted_once_under_its_first_outcome() {
 
 #[test]
 fn fences_are_not_counted() {
-    let (mut sending, mut ledger) = (Sending::new(1, 1), FlowLedger::default());
+    let mut sending = Sending::new(1, 1);
+    let mut ledger = FlowLedger::default();
     (0..4).for_each(|sequence| {
         let _ = go(sending.send(&1, at(7, 0, 0, 0)));
         ledger.receive(sequence, NO_WISH).unwrap();
@@ -475,7 +480,8 @@ fn numbers_wrap_around() {
     let mut sending = Sending::new(1, 1);
     let id = go(sending.send(&1, AGENT)).flow;
     let flow = sending.flows.get_mut(&id).unwrap();
-    (flow.base, flow.next) = (u32::MAX - 1, u32::MAX);
+    flow.base = u32::MAX - 1;
+    flow.next = u32::MAX;
     let mut ledger = FlowLedger::default();
     ledger.receive(u32::MAX - 1, NO_WISH).unwrap();
     for _ in 0..100 {
@@ -565,7 +571,8 @@ impl World {
         let sent = running + self.on_the_way.iter().map(VecDeque::len).sum::<usize>();
         assert!(sending.outstanding() as usize >= sent, "settled only what has ended");
         assert!(sending.outstanding() <= u64::from(FLOW_WINDOW));
-        let (sent, received) = (sending.counts(), self.counts());
+        let sent = sending.counts();
+        let received = self.counts();
         assert_eq!((sent.check(), received.check()), (Ok(()), Ok(())));
         assert!(sent.settled <= received.handled && sent.all_returned() >= received.given_back);
     }
@@ -596,7 +603,8 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(200))]
     #[test]
     fn everything_is_settled_once_in_any_order(events in events()) {
-        let (mut sending, mut world) = (Sending::new(1, 1), World::default());
+        let mut sending = Sending::new(1, 1);
+        let mut world = World::default();
         for event in &events {
             world.apply(event, &mut sending);
         }
@@ -609,7 +617,8 @@ proptest! {
             }
             world.report(at, &mut sending);
         }
-        let (sent, received) = (sending.counts(), world.counts());
+        let sent = sending.counts();
+        let received = world.counts();
         prop_assert_eq!((sent.outstanding, received.waiting), (0, 0));
         prop_assert_eq!((sent.settled, sent.accepted), (received.handled, received.handled + sent.all_returned()));
         prop_assert!(sending.flows.is_empty() && sending.ids.is_empty());

@@ -54,7 +54,8 @@ mod tests {
 
     #[test]
     fn expired_waiters_are_removed_and_others_are_listed_once() {
-        let (mut waiting, second) = (WaitingWakers::default(), 1_000_000_000);
+        let mut waiting = WaitingWakers::default();
+        let second = 1_000_000_000;
         let sleepers: Vec<_> = (0..3).map(|_| Waker::from(Arc::new(Sleeper))).collect();
         assert!(waiting.add(&sleepers[0], 0).is_empty() && waiting.add(&sleepers[0], second).is_empty());
         assert!(waiting.add(&sleepers[1], 5 * second).is_empty());

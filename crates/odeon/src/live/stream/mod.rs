@@ -136,7 +136,8 @@ fn explain(error: Error) -> Error {
 }
 
 fn keep_alive(source: &RawRef) -> Option<AbortHandle> {
-    let (system, source) = (source.system()?.clone(), source.clone());
+    let system = source.system()?.clone();
+    let source = source.clone();
     let task = system.tokio.clone().spawn(boxed(async move {
         loop {
             system.timers.sleep(KEEP_ALIVE_INTERVAL).await;

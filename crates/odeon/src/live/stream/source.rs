@@ -87,10 +87,12 @@ impl<A: Actor> Context<A> {
         let head = self.cell().head();
         let (source, sender) = Source::new(head.label());
         let stream = ReplyStream::new(runtime_actor::start(&head.system, source));
-        let (sender, produced) = (sender.items.clone(), produce(sender));
+        let items = sender.items.clone();
+        let produced = produce(sender);
         let owed = head.with_extra(|extra| extra.owes.clone());
         self.spawn(async move {
-            let (end, _owed) = (StreamEnd(sender), owed);
+            let end = StreamEnd(items);
+            let _owed = owed;
             tokio::select! {
                 biased;
                 () = end.0.closed() => {}
@@ -217,7 +219,9 @@ impl<T: Schema + Send + 'static> Source<T> {
     /// Takes the buffered items, beginning with `first`. Returns them and whether the stream is complete.
     fn take_batch(&mut self, first: Option<Produced<T>>) -> (Vec<T>, bool) {
         // The permits are kept until the batch is complete, because a fast producer could otherwise extend it forever.
-        let (mut batch, mut permits, mut next) = (Vec::new(), Vec::new(), first);
+        let mut batch = Vec::new();
+        let mut permits = Vec::new();
+        let mut next = first;
         while let Some(Produced::Item(item, permit)) = next {
             batch.push(item);
             permits.push(permit);

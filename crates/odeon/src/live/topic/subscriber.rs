@@ -92,13 +92,15 @@ impl ActorSubscriber {
     }
 
     fn report(&self, losses: &mut Losses) {
-        let (head, count) = (self.cell.head(), losses.unreported);
+        let head = self.cell.head();
+        let count = losses.unreported;
         if count == 0 || head.load().0 >= head.kind.options.mailbox {
             return;
         }
         if head.kind.find(Missed::TYPE_ID).is_none() {
             if head.system.topics.may_warn() {
-                let (actor, topic) = (head.label(), &*self.topic);
+                let actor = head.label();
+                let topic = &*self.topic;
                 tracing::warn!(
                     actor,
                     topic,

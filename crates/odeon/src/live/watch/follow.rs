@@ -134,7 +134,8 @@ impl Follower {
     async fn await_exit(&self, place: Direct, mut current: SentAsk) -> Option<ExitCause> {
         let instance = RawRef::bound(&self.system, Address::Direct(place));
         let ask = || SentAsk::new(&instance, Question::AwaitExit, Some(self.notice.clone()));
-        let (mut previous, mut evidence) = (None::<SentAsk>, Evidence::default());
+        let mut previous = None::<SentAsk>;
+        let mut evidence = Evidence::default();
         let mut backoff = Backoff::new(FIRST_BACKOFF, BACKOFF_MAX);
         loop {
             let previous_reply = async {

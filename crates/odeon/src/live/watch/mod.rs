@@ -106,7 +106,8 @@ impl<A: Actor> Context<A> {
 
 /// Makes an actor watch the target, unless it already does.
 pub(crate) fn begin(cell: &Arc<dyn AnyCell>, target: Address) {
-    let (head, notice) = (cell.head(), Notice::for_actor(target.clone(), Arc::downgrade(cell)));
+    let head = cell.head();
+    let notice = Notice::for_actor(target.clone(), Arc::downgrade(cell));
     let is_new = head.with_extra(|extra| {
         let watches = &mut extra.live.get_or_insert_default().interests.watches;
         !watches.contains_key(&target) && watches.insert(target.clone(), WatchGuard(notice.clone())).is_none()
@@ -125,7 +126,8 @@ impl System {
     ///
     /// The watch begins with this call, and ends when the future is dropped.
     pub fn watch(&self, target: impl Into<Address>) -> Watch {
-        let (target, (sender, terminated)) = (target.into(), oneshot::channel());
+        let target = target.into();
+        let (sender, terminated) = oneshot::channel();
         let notice = Notice::for_program(target.clone(), sender);
         follow::start(&self.inner, RawRef::bound(&self.inner, target), notice.clone());
         Watch { terminated, guard: WatchGuard(notice) }

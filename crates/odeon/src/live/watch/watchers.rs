@@ -116,7 +116,8 @@ fn reply(mut handle: ReplyHandle, reply: WatchReply) {
 /// Handles a [`WatchRequest`]. Returns it if it belongs to the next instance of the actor's name.
 pub(crate) fn accept(cell: &Arc<dyn AnyCell>, mut envelope: Envelope) -> Result<(), Envelope> {
     let head = cell.head();
-    let (handle, origin) = (envelope.handle().map(mem::take), mem::take(&mut envelope.origin));
+    let handle = envelope.handle().map(mem::take);
+    let origin = mem::take(&mut envelope.origin);
     let Ok(request) = envelope.into_message::<WatchRequest>() else { return Ok(()) };
     if !request.is_direct && head.inbox.lock().is_closed() {
         return Err(match handle {
@@ -125,7 +126,8 @@ pub(crate) fn accept(cell: &Arc<dyn AnyCell>, mut envelope: Envelope) -> Result<
         });
     }
     drop(origin);
-    let (WatchRequest { question, is_direct, local }, handle) = (request, handle.unwrap_or_default());
+    let WatchRequest { question, is_direct, local } = request;
+    let handle = handle.unwrap_or_default();
     match (head.with_extra(|extra| extra.troupe).filter(|_| !is_direct), question, local) {
         (Some(troupe), ..) => reply(handle, WatchReply::Troupe(troupe)),
         (None, Question::Locate, _) => reply(handle, WatchReply::Located(head.place())),
@@ -173,7 +175,8 @@ pub(crate) fn notify(head: &Head, Watchers(mut watchers): Watchers, cause: &Exit
         cause => cause.clone(),
     };
     watchers.extract_if(.., |waiting| matches!(waiting, Waiting::Local(_))).for_each(|local| local.notify(&cause));
-    let (system, serial) = (head.system.clone(), head.serial);
+    let system = head.system.clone();
+    let serial = head.serial;
     if watchers.is_empty() || system.is_stopping() || !system.backend().has_outstanding(serial) {
         return watchers.into_iter().for_each(|remote| remote.notify(&cause));
     }

@@ -120,7 +120,8 @@ impl StateFile {
     }
 
     fn encode(&self) -> Vec<u8> {
-        let (epoch, number) = (self.id.epoch.to_le_bytes(), self.id.number.to_le_bytes());
+        let epoch = self.id.epoch.to_le_bytes();
+        let number = self.id.number.to_le_bytes();
         let length = (self.name.len() as u32).to_le_bytes();
         let parts = [&epoch[..], &number, &length, self.name.as_bytes(), &self.state.0];
         let checksum = parts.into_iter().fold(fnv1a(MAGIC), fnv1a_from);

@@ -86,8 +86,10 @@ impl StateFolder {
         }
         let group = GroupCommit::open(&path).map_err(|error| at(folder, &error))?;
         let mut scan = Scan::of(&group.states, found).map_err(|error| at(folder, &error))?;
-        let (renamed, tables) = (mem::take(&mut scan.renamed), mem::take(&mut scan.tables));
-        let ((requests, queue), states) = (mpsc::channel(), group.states.clone());
+        let renamed = mem::take(&mut scan.renamed);
+        let tables = mem::take(&mut scan.tables);
+        let (requests, queue) = mpsc::channel();
+        let states = group.states.clone();
         let thread = thread::Builder::new()
             .name("odeon-states".to_owned())
             .spawn(move || serve(group, &renamed, tables, &queue, &lock))?;
@@ -173,7 +175,9 @@ fn serve(
         if matches!(first, Err(RecvTimeoutError::Disconnected)) {
             break;
         }
-        let (mut changes, mut reads, mut pages) = (HashMap::<_, Change>::new(), Vec::new(), Vec::new());
+        let mut changes = HashMap::<_, Change>::new();
+        let mut reads = Vec::new();
+        let mut pages = Vec::new();
         for request in first.into_iter().chain(queue.try_iter()) {
             match request {
                 Request::Write(file, receipt) => {
@@ -188,7 +192,8 @@ fn serve(
                 }
                 Request::Remove(name, receipt) => {
                     let change = changes.entry(name).or_default();
-                    (change.state, change.creation) = (Some(None), Some(None));
+                    change.state = Some(None);
+                    change.creation = Some(None);
                     change.receipts.push(receipt);
                 }
                 Request::Read(name, reply) => reads.push((name, reply)),

@@ -100,7 +100,8 @@ pub(super) struct GroupCommit {
 impl GroupCommit {
     /// Recovers the journal that a crash has left in the folder.
     pub(super) fn open(folder: &Path) -> io::Result<Self> {
-        let ((journal, recovered), now) = (Journal::open(folder)?, Instant::now());
+        let (journal, recovered) = Journal::open(folder)?;
+        let now = Instant::now();
         let states = StateReader { folder: folder.to_owned(), journaled: Arc::default() };
         let checkpoint = recovered.old.map(|records| {
             states.apply(records, true);
@@ -138,7 +139,8 @@ impl GroupCommit {
     }
 
     fn append(&mut self, records: Vec<Record>) -> io::Result<()> {
-        let (is_first, now) = (self.journal.size().is_none(), Instant::now());
+        let is_first = self.journal.size().is_none();
+        let now = Instant::now();
         self.first_at = if is_first { now } else { self.first_at };
         self.journal.append(&records)?;
         self.last_at = Instant::now();

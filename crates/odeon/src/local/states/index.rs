@@ -102,7 +102,8 @@ mod tests {
 
     #[test]
     fn many_actors_that_are_due_at_once_are_woken_as_fast_as_they_save() {
-        let (mut index, mut woken) = (StateIndex::default(), BTreeSet::new());
+        let mut index = StateIndex::default();
+        let mut woken = BTreeSet::new();
         (0..5000).for_each(|key| index.insert(&format!("t/{key}").into(), Some(10)));
         assert_eq!((index.take_due(9), index.next_wake()), (Vec::new(), Some(10)));
         while index.next_wake().is_some() {
@@ -116,7 +117,8 @@ mod tests {
 
     #[test]
     fn an_actor_that_cannot_run_is_woken_less_and_less_often() {
-        let (mut index, name) = (StateIndex::default(), Arc::from("t/a"));
+        let mut index = StateIndex::default();
+        let name = Arc::from("t/a");
         index.insert(&name, Some(0));
         let mut wake = || index.next_wake().inspect(|now| assert_eq!(index.take_due(*now).len(), 1));
         assert_eq!([(); 5].map(|()| wake().unwrap()), [0, 1000, 2000, 4000, 8000]);

@@ -76,7 +76,10 @@ impl Journal {
                     "discarding an incomplete commit at the end of the journal, which had not been acknowledged"
                 );
             }
-            (journal.file, journal.len, journal.is_torn, recovered.current) = (Some(file), len, true, records);
+            journal.file = Some(file);
+            journal.len = len;
+            journal.is_torn = true;
+            recovered.current = records;
             // This also syncs the last frame, which may exist only in the page cache.
             journal.repair().and_then(|()| sync_folder(folder))?;
             expected::set_length(&folder.join(CURRENT), len);
@@ -175,7 +178,8 @@ fn checksum(offset: u64, records: &[u8]) -> u64 {
 fn encode(offset: u64, records: &[Record]) -> io::Result<Vec<u8>> {
     let mut frame = postcard::to_extend(records, vec![0; HEADER_BYTES]).map_err(io::Error::other)?;
     let (header, records) = frame.split_at_mut(HEADER_BYTES);
-    let (sum, length) = (checksum(offset, records).to_le_bytes(), (records.len() as u64).to_le_bytes());
+    let sum = checksum(offset, records).to_le_bytes();
+    let length = (records.len() as u64).to_le_bytes();
     header.copy_from_slice(&[MAGIC.as_bytes(), &sum, &length].concat());
     Ok(frame)
 }
@@ -190,7 +194,8 @@ fn frame_at(bytes: &[u8], offset: usize) -> Option<&[u8]> {
 
 /// Returns the records and the size of the valid frames, or `None` if the bytes are damaged.
 fn decode(bytes: &[u8], may_be_torn: bool) -> Option<(Vec<Record>, u64)> {
-    let (mut records, mut offset) = (Vec::new(), 0);
+    let mut records = Vec::new();
+    let mut offset = 0;
     while let Some(frame) = frame_at(bytes, offset) {
         records.append(&mut postcard::from_bytes(frame).ok()?);
         offset += HEADER_BYTES + frame.len();
@@ -262,7 +267,8 @@ mod tests {
 
     #[test]
     fn a_frame_replaces_a_torn_one() {
-        let (folder, (bytes, second)) = (tempfile::tempdir().unwrap(), two_frames());
+        let folder = tempfile::tempdir().unwrap();
+        let (bytes, second) = two_frames();
         fs::write(folder.path().join(CURRENT), &bytes[..bytes.len() - 1]).unwrap();
         let (mut journal, _) = Journal::open(folder.path()).unwrap();
         assert_eq!(journal.size(), Some(second as u64));

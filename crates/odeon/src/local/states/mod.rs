@@ -211,7 +211,8 @@ impl LocalStates {
 
     /// Reads the states of some keys. The page ends earlier than that of the keys if they are large.
     pub(super) async fn read_page(&self, type_name: &str, keys: Page<String>) -> Page<ListedState> {
-        let (mut page, mut bytes) = (Page { next: keys.next, ..Page::whole(Vec::new()) }, 0);
+        let mut page = Page { next: keys.next, ..Page::whole(Vec::new()) };
+        let mut bytes = 0;
         for key in keys.items {
             let name = format!("{type_name}/{key}");
             let Some(state) = self.read(name.as_str().into()).await.transpose() else { continue };
@@ -298,7 +299,9 @@ impl LocalStates {
 
     /// Reads or writes pages. Only the latest instance of an actor that has a state may write.
     pub(super) fn pages(&self, request: PageRequest) -> BoxFuture<'static, PageReply> {
-        let (mut store, (reply, answered), owner) = (self.0.lock(), oneshot::channel(), &request.owner);
+        let mut store = self.0.lock();
+        let (reply, answered) = oneshot::channel();
+        let owner = &request.owner;
         let holder = store.order.latest.get(owner).filter(|_| store.index.contains(owner)).map(|id| id.epoch);
         if matches!(request.action, PageAction::Write { id, .. } if holder != Some(id.epoch)) {
             let text = format!("{owner} was deleted, or a newer instance has taken over its tables");
@@ -316,11 +319,13 @@ impl LocalStates {
     pub(super) fn forget(&self, name: Arc<str>) -> BoxFuture<'static, Result<(), Refusal>> {
         let mut store = self.0.lock();
         store.order.forget(&name);
-        let (due, creation) = (store.index.remove(&name), store.creations.set(&name, None));
+        let due = store.index.remove(&name);
+        let creation = store.creations.set(&name, None);
         if let Place::Memory(states) = &mut store.place {
             states.set(name.clone(), None);
         }
-        let (removed, states) = (store.place.commit(|receipt| Request::Remove(name.clone(), receipt)), self.clone());
+        let removed = store.place.commit(|receipt| Request::Remove(name.clone(), receipt));
+        let states = self.clone();
         Box::pin(async move {
             removed.await.inspect_err(|_| {
                 // The files remain, so the actor still exists.
@@ -374,7 +379,8 @@ mod tests {
 
     #[test]
     fn a_late_save_is_refused() {
-        let (mut order, name) = (SaveOrder::default(), Arc::from("a/b"));
+        let mut order = SaveOrder::default();
+        let name = Arc::from("a/b");
         let save = |order: &mut SaveOrder, epoch, number| {
             order.save(&name, SaveId { epoch, number }).map_err(|refusal| refusal.reason)
         };

@@ -131,7 +131,8 @@ macro_rules! ledger {
             }
 
             async fn arrange(&mut self, _: Arrange, ctx: &mut Context<Self>) {
-                let (peer, source) = (ctx.named::<Peer>("a"), Script::of(ctx).source);
+                let peer = ctx.named::<Peer>("a");
+                let source = Script::of(ctx).source;
                 match source {
                     Source::Timer => _ = ctx.after(Duration::ZERO, Change),
                     Source::Reminder => ctx.remind("change", Duration::ZERO, Change),

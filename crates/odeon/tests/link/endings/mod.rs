@@ -155,7 +155,8 @@ impl<A: Ledger> Case<A> {
     }
 
     async fn check_replies(&self, [own, adopted, keyed]: [Asked; 3], asked: Option<Asked>) {
-        let (Script { source, ending, late_reply, .. }, saved) = (&*self.script, self.is_kept().then_some(1));
+        let Script { source, ending, late_reply, .. } = &*self.script;
+        let saved = self.is_kept().then_some(1);
         assert_eq!(acknowledged(own).await, saved, "the deferred reply");
         assert_eq!(acknowledged(adopted).await, saved, "the reply that another actor has deferred");
         assert_eq!(acknowledged(keyed).await, saved, "the deferred reply with a key");
@@ -174,7 +175,8 @@ impl<A: Ledger> Case<A> {
 async fn run_alone<A: Ledger>(source: Source, ending: Ending) {
     let system = TestSystem::new();
     let case = Case::<A>::new(&system, None, source, ending);
-    let (waiters, asked) = (case.add_waiters().await, case.cause_change());
+    let waiters = case.add_waiters().await;
+    let asked = case.cause_change();
     let changed = until("the change is made", || case.script.has_changed.load(Ordering::SeqCst));
     let end = async {
         changed.await;
@@ -193,7 +195,8 @@ async fn run_with_lost_save<A: Ledger>(source: Source) {
     let agent = Agent::new();
     let system = odeon::worker![Plain, Transactional, Peer].attach(agent.socket()).await.unwrap();
     let case = Case::<A>::new(&system, Some(agent.clone()), source, Ending::LostSave);
-    let (waiters, asked) = (case.add_waiters().await, case.cause_change());
+    let waiters = case.add_waiters().await;
+    let asked = case.cause_change();
     until("the change is being saved", || agent.held_saves() > 0).await;
     agent.refuse_saves(Reason::Fenced);
     case.check_replies(waiters, asked).await;

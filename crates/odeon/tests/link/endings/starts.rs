@@ -44,7 +44,8 @@ impl Counter {
 async fn a_reply_that_started_sends_waits_for_its_changes() {
     for ending in [Ending::Reply, Ending::Error, Ending::Panic, Ending::Kill] {
         let system = TestSystem::new();
-        let (probe, counter) = (system.probe::<Adopt>().await, system.named::<Counter>("a"));
+        let probe = system.probe::<Adopt>().await;
+        let counter = system.named::<Counter>("a");
         let asked = tokio::spawn(system.named::<Peer>("a").ask(WaitAt(probe.recipient())).timeout(LONG));
         tokio::task::yield_now().await;
         let Adopt(reply) = probe.expect().await;

@@ -46,7 +46,8 @@ impl Log {
     }
 
     async fn scan(&self, _: Scan) -> odeon::Result<u64> {
-        let (mut rows, mut count) = (self.lines.range(..), 0);
+        let mut rows = self.lines.range(..);
+        let mut count = 0;
         while let Some((key, _)) = rows.next().await? {
             assert_eq!(key, count);
             count += 1;

@@ -98,7 +98,9 @@ proptest! {
 }
 
 async fn compare(steps: Vec<(Vec<Edit>, Ending, i16)>) {
-    let (system, mut first, mut second) = (TestSystem::new(), BTreeMap::new(), BTreeMap::new());
+    let system = TestSystem::new();
+    let mut first = BTreeMap::new();
+    let mut second = BTreeMap::new();
     let pair = system.named::<Pair>("a");
     for (edits, ending, key) in steps {
         let commits = matches!(ending, Ending::Commit | Ending::CommitAndCrash);

@@ -76,7 +76,8 @@ impl From<Map> for Converted {
 /// Runs one version. Its second ask waits for the flush if the first one has filled the buffer.
 async fn run<A: Actor + Handler<Set>>(folder: &Path, from: u32, to: u32) -> odeon::Result<u64> {
     let system = System::local().keep_states_in(folder).unwrap();
-    let (actor, patience) = (system.named::<A>("a"), Duration::from_secs(120));
+    let actor = system.named::<A>("a");
+    let patience = Duration::from_secs(120);
     let sum = async {
         actor.ask(Set(from, to)).timeout(patience).await?;
         actor.ask(Set(0, 0)).timeout(patience).await

@@ -8,7 +8,8 @@ use crate::{
 fn full() -> WorkflowRecord {
     let value = |fingerprint| StoredValue { fingerprint, bytes: vec![7].into() };
     let message = |fingerprint| StoredMessage { name: "m".into(), type_id: 3, value: value(fingerprint) };
-    let (id, error) = (DeliveryId { epoch: 2, number: 1 }, Some("no".to_owned()));
+    let id = DeliveryId { epoch: 2, number: 1 };
+    let error = Some("no".to_owned());
     let reminder = Reminder { failures: 1, retry_at: 60, error, ..Reminder::new(message(1), 50, 9) };
     let delivery = Delivery::new(Address::named("t/b", true), true, message(2), 0);
     let receipt = Receipt { rejection: Some(Rejection::new(Reason::Failed, "no", false)), expires_at: Some(8) };

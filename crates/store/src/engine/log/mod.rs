@@ -140,7 +140,9 @@ impl WriteAheadLog {
         self.failure = Some(Failure::Write(size));
         log.file.write(self.offset, &encoded)?;
         log.file.sync_data()?;
-        (self.offset, self.sequence, self.failure) = (end, self.sequence + 1, None);
+        self.offset = end;
+        self.sequence += 1;
+        self.failure = None;
         // The frame is committed without its seal, which only helps to detect damage.
         drop(log.file.write(end, &frame::encode(self.id, self.sequence + 1, &[])));
         Ok(())
@@ -159,7 +161,8 @@ impl WriteAheadLog {
         if matches!(self.failure, Some(Failure::Write(_))) {
             return None;
         }
-        (self.active, self.offset) = (1 - self.active, 0);
+        self.active = 1 - self.active;
+        self.offset = 0;
         Some(self.sequence)
     }
 

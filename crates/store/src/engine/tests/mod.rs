@@ -44,7 +44,8 @@ fn crash(disk: &SimulatedDisk, engine: Option<Engine>, lost: impl FnMut() -> boo
 }
 
 fn contents(snapshot: &Snapshot) -> Numbers {
-    let (mut numbers, mut after) = (Numbers::new(), None);
+    let mut numbers = Numbers::new();
+    let mut after = None;
     loop {
         let page = snapshot.page(after.as_deref(), false).unwrap();
         let Some((last, _)) = page.last() else { return numbers };
@@ -82,7 +83,8 @@ fn assert_has(medium: &Medium, acknowledged: &Numbers, case: &str) {
 fn a_loss_of_power_at_any_write_loses_nothing_that_was_acknowledged() {
     for writes in 0.. {
         let (disk, medium, mut engine) = create();
-        let (mut acknowledged, mut random) = (Numbers::new(), StdRng::seed_from_u64(writes.into()));
+        let mut acknowledged = Numbers::new();
+        let mut random = StdRng::seed_from_u64(writes.into());
         disk.cut_power(writes);
         let worked = work(&mut engine, 1..12, &mut acknowledged).and_then(|()| engine.close());
         crash(&disk, None, || random.random());
@@ -123,7 +125,8 @@ fn data_whose_sync_failed_is_written_again_before_it_is_acknowledged() {
 }
 
 fn flip(medium: &Medium, offset: u64) {
-    let (file, mut byte) = (medium.open_raw().unwrap(), [0]);
+    let file = medium.open_raw().unwrap();
+    let mut byte = [0];
     file.read(offset, &mut byte).unwrap();
     file.write(offset, &[byte[0] ^ 1]).unwrap();
     file.sync_data().unwrap();
@@ -179,7 +182,8 @@ fn a_snapshot_does_not_change_with_commits_and_checkpoints() {
     let (_disk, _medium, mut engine) = create();
     let mut then = Numbers::new();
     work(&mut engine, 1..13, &mut then).unwrap();
-    let (snapshot, mut now) = (engine.snapshot().clone(), then.clone());
+    let snapshot = engine.snapshot().clone();
+    let mut now = then.clone();
     work(&mut engine, 13..30, &mut now).unwrap();
     assert_eq!((contents(&snapshot), contents(engine.snapshot())), (then, now));
     assert_eq!(engine.totals(), &Totals::count(engine.snapshot()).unwrap());
@@ -260,7 +264,8 @@ fn the_migration_from_format_2_survives_a_loss_of_power_at_any_write() {
     let numbers: Numbers = (1..10).map(|number| (format!("n{number}"), number)).collect();
     for writes in 0.. {
         let disk = SimulatedDisk::default();
-        let (medium, mut random) = (Medium::Simulated(disk.clone()), StdRng::seed_from_u64(writes.into()));
+        let medium = Medium::Simulated(disk.clone());
+        let mut random = StdRng::seed_from_u64(writes.into());
         write_format_2(&medium, &numbers);
         disk.cut_power(writes);
         let opened = Engine::open(&medium, OWNER).ok();

@@ -73,7 +73,8 @@ impl<'a> Chain<'a> {
     pub(super) fn verify(&self, algorithms: Algorithms<'_>) -> Result<(), ChainError> {
         if !self.is_current(&self.server) {
             let validity = self.server.validity();
-            let (from, until) = (validity.not_before, validity.not_after);
+            let from = validity.not_before;
+            let until = validity.not_after;
             return Err(ChainError::NotCurrent { from, until });
         }
         if self.roots.iter().any(|root| root.as_raw() == self.server.as_raw()) {
@@ -89,7 +90,8 @@ impl<'a> Chain<'a> {
         let der = |certificate: &X509Certificate<'a>| CertificateDer::from(certificate.as_raw());
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(self.roots.iter().map(der));
-        let (server, intermediates) = (der(&self.server), self.intermediates.iter().map(der).collect::<Vec<_>>());
+        let server = der(&self.server);
+        let intermediates = self.intermediates.iter().map(der).collect::<Vec<_>>();
         let server = ParsedCertificate::try_from(&server)?;
         verify_server_cert_signed_by_trust_anchor(&server, &roots, &intermediates, self.now, algorithms)
     }
@@ -102,7 +104,8 @@ impl<'a> Chain<'a> {
                 return false;
             }
             let has_signed = |issuer: &&X509Certificate<'_>| {
-                let (message, signed) = (subject.tbs_certificate.as_ref(), &subject.signature_value.data);
+                let message = subject.tbs_certificate.as_ref();
+                let signed = &subject.signature_value.data;
                 issuer.subject().as_raw() == subject.issuer().as_raw()
                     && may_issue(issuer, depth)
                     && signature::is_valid(issuer, message, signed, algorithms)

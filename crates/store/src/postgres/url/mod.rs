@@ -86,7 +86,8 @@ impl Settings {
     pub(super) fn login(&self, server: &Server) -> Config {
         let mut login = self.login.clone();
         if let (None, Some(file)) = (login.get_password(), &self.passfile) {
-            let (port, user) = (server.port.to_string(), self.login.get_user().unwrap_or_default());
+            let port = server.port.to_string();
+            let user = self.login.get_user().unwrap_or_default();
             if let Some(password) = passfile::lookup(file, [server.name_in_passfile(), &port, self.database(), user]) {
                 login.password(password);
             }

@@ -23,7 +23,8 @@ fn find(text: &str, wanted: [&str; 4]) -> Option<String> {
 
 /// Returns the text before the first unescaped colon with its escapes removed, and the text after that colon.
 fn first_field(line: &str) -> (String, Option<&str>) {
-    let (mut field, mut characters) = (String::new(), line.chars());
+    let mut field = String::new();
+    let mut characters = line.chars();
     while let Some(character) = characters.next() {
         match character {
             ':' => return (field, Some(characters.as_str())),

@@ -23,7 +23,9 @@ impl Server {
     /// Returns at least one server.
     pub(super) fn list(parameters: &Parameters) -> Result<Vec<Self>, UrlError> {
         let split = |name| parameters.get(name).map_or_else(Vec::new, |list| list.split(',').collect());
-        let (hosts, addresses, ports) = (split("host"), split("hostaddr"), split("port"));
+        let hosts = split("host");
+        let addresses = split("hostaddr");
+        let ports = split("port");
         let count = hosts.len().max(addresses.len()).max(1);
         if !hosts.is_empty() && !addresses.is_empty() && hosts.len() != addresses.len() {
             return Err(UrlError::Invalid("hostaddr", "needs one address for each host"));

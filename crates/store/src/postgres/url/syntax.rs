@@ -43,7 +43,8 @@ fn split_query(text: &str) -> (&str, &str) {
 
 /// Turns `one:1,[::1]:2` into the lists `one,::1` and `1,2`.
 fn split_servers(servers: &str) -> Result<(String, String), UrlError> {
-    let (mut hosts, mut ports) = (Vec::new(), Vec::new());
+    let mut hosts = Vec::new();
+    let mut ports = Vec::new();
     for server in servers.split(',') {
         let (host, port) = match server.strip_prefix('[').map(|rest| rest.split_once(']')) {
             None => server.split_once(':').unwrap_or((server, "")),
@@ -62,7 +63,8 @@ fn add_query(found: &mut Parameters, query: &str) -> Result<(), UrlError> {
     let mut follows_password = false;
     for pair in query.split('&').filter(|pair| !pair.is_empty()) {
         let (name, value) = pair.split_once('=').ok_or(UrlError::QueryPair)?;
-        let (name, value) = (decode(name)?, decode(value)?);
+        let name = decode(name)?;
+        let value = decode(value)?;
         match (name.as_str(), value.as_str()) {
             ("ssl", "true") | ("requiressl", "1") => found.set("sslmode", "require".to_owned()),
             ("requiressl", "0") => found.set("sslmode", "prefer".to_owned()),

@@ -7,7 +7,8 @@ use odeon_node::convention::ConventionHandle;
 
 /// Describes the first disagreement between the hosts, if there is one.
 pub(in crate::convention) fn disagreement(machines: &[SimulatedHost]) -> Option<String> {
-    let (mut known, machines) = (Vec::new(), machines.iter().filter(|machine| !machine.is_spare).collect::<Vec<_>>());
+    let mut known = Vec::new();
+    let machines = machines.iter().filter(|machine| !machine.is_spare).collect::<Vec<_>>();
     for machine in &machines {
         if may_run(machine).is_none() {
             return Some(format!("{} holds no lease", machine.name()));
@@ -27,7 +28,8 @@ pub(in crate::convention) fn disagreement(machines: &[SimulatedHost]) -> Option<
     }
     let (first, (version, leader, ..)) = known.first()?;
     known.iter().find_map(|(name, says)| {
-        let (hosts, up) = (machines.len(), says.3);
+        let hosts = machines.len();
+        let up = says.3;
         if says.0 != *version || says.1 != *leader || leader.is_none() {
             return Some(format!("{first} knows version {version} and leader {leader:?}, {name} {says:?}"));
         }

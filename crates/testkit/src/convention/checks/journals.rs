@@ -106,7 +106,8 @@ fn check_deliveries(journals: &Journals) -> Result<(), String> {
             return Err(format!("order {id} has taken effect twice"));
         }
     }
-    let (mut finished, mut last_positions) = (BTreeSet::new(), BTreeMap::new());
+    let mut finished = BTreeSet::new();
+    let mut last_positions = BTreeMap::new();
     for (key, entry) in entries() {
         let (Entry::Received { id } | Entry::Returned { id }) = entry else { continue };
         let Some((outcome, sender, position)) = expected.get(&id) else {

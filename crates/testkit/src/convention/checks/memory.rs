@@ -55,7 +55,8 @@ impl Memory {
         while self.asks.pop_front_if(|at| now.since(*at) > ASKS_LIVE).is_some() {}
         while self.messages.pop_front_if(|at| now.since(*at) > MESSAGES_LIVE).is_some() {}
         let watching = ASKS_PER_WATCH * self.watches;
-        let (asks, messages) = (self.asks.len() + watching, self.messages.len() + watching);
+        let asks = self.asks.len() + watching;
+        let messages = self.messages.len() + watching;
         let too_much = |kept: &KeptMessages| kept.asks > asks || kept.held > messages + messages.min(FENCES);
         match machines.iter().map(|machine| (machine, machine.kept())).find(|(_, kept)| too_much(kept)) {
             Some((machine, kept)) => {

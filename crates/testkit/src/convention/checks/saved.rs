@@ -93,7 +93,8 @@ impl SavedCheck {
             self.witness = Some(witness.clone());
             return Ok(());
         }
-        let (saver, taken) = (self.savers.entry(key).or_default(), &self.taken);
+        let saver = self.savers.entry(key).or_default();
+        let taken = &self.taken;
         let chain = |last: u64| iter::successors(Some(last), |id| taken.get(id).map(|(before, _)| *before));
         match *event {
             SaverEvent::Begins { epoch, .. } | SaverEvent::Takes { epoch, .. } if epoch < saver.epoch => {

@@ -87,7 +87,8 @@ impl ConventionWorld {
 
     fn ask_to_admit(&self, leader: usize, newcomer: &Newcomer) -> AdmissionAnswer {
         let machine = &self.machines[newcomer.host];
-        let (key, was) = (machine.key(), newcomer.was);
+        let key = machine.key();
+        let was = newcomer.was;
         let joiner = Joiner {
             node: key.node(),
             key_hash: key.public().hash(),

@@ -71,7 +71,8 @@ impl ConventionWorld {
         *self.report.faults.entry(fault).or_default() += 1;
         match fault {
             ConventionFault::Freeze | ConventionFault::Suspend => {
-                (self.machines[host].frozen, self.machines[host].workers_frozen) = (true, true);
+                self.machines[host].frozen = true;
+                self.machines[host].workers_frozen = true;
             }
             ConventionFault::FreezeAgent => self.machines[host].frozen = true,
             ConventionFault::FreezeWorkers => self.machines[host].workers_frozen = true,
@@ -94,7 +95,8 @@ impl ConventionWorld {
         self.tell(format!("{:?} of h{} is over", over.fault, over.host + 1));
         match over.fault {
             ConventionFault::Freeze | ConventionFault::Suspend => {
-                (self.machines[over.host].frozen, self.machines[over.host].workers_frozen) = (false, false);
+                self.machines[over.host].frozen = false;
+                self.machines[over.host].workers_frozen = false;
             }
             ConventionFault::FreezeAgent => self.machines[over.host].frozen = false,
             ConventionFault::FreezeWorkers => self.machines[over.host].workers_frozen = false,
@@ -148,7 +150,8 @@ impl ConventionWorld {
         self.paths.late.clear();
         let addresses: Vec<_> = self.machines.iter().map(|machine| machine.address).collect();
         for ActiveFault { fault, host, other, .. } in &self.active {
-            let (me, others) = (addresses[*host], addresses.iter().filter(|address| **address != addresses[*host]));
+            let me = addresses[*host];
+            let others = addresses.iter().filter(|address| **address != addresses[*host]);
             match fault {
                 ConventionFault::Cut => self.paths.cut.extend(others.flat_map(|other| [(me, *other), (*other, me)])),
                 ConventionFault::Deaf => self.paths.cut.extend(others.map(|other| (*other, me))),

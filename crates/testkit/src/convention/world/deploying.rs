@@ -19,7 +19,8 @@ impl ConventionWorld {
         self.machines.iter_mut().for_each(|machine| machine.deploys = true);
         self.form()?;
         self.idle_for(300)?;
-        let (last, sync) = (2 + u64::from(self.random.chance(25)), Duration::from_millis(1 + self.random.below(20)));
+        let last = 2 + u64::from(self.random.chance(25));
+        let sync = Duration::from_millis(1 + self.random.below(20));
         self.machines.iter().for_each(|machine| machine.states.set_sync(sync));
         for version in 1..last {
             self.deploy(version, has_siblings);
@@ -29,7 +30,8 @@ impl ConventionWorld {
             }
         }
         self.deploy(last, has_siblings);
-        let (host, phase) = (self.random.below(3) as usize, self.random.below(4));
+        let host = self.random.below(3) as usize;
+        let phase = self.random.below(4);
         self.put_until(5, |world| world.phase(host, last) >= Some(phase))?;
         let longest = self.random.one(&[30, 100, 600]).unwrap_or(1);
         let until = self.now + Duration::from_millis(self.random.below(longest));
@@ -73,7 +75,8 @@ impl ConventionWorld {
             self.kill(*host);
             return self.start(*host, false);
         }
-        let (mut programs, version) = (self.machines[host].programs.lock(), (version + victim - 3).to_string());
+        let mut programs = self.machines[host].programs.lock();
+        let version = (version + victim - 3).to_string();
         let mut siblings: Vec<_> =
             programs.iter_mut().filter(|program| program.args.first() == Some(&version)).collect();
         let chosen = if siblings.len() > 1 { self.random.below(siblings.len() as u64) as usize } else { 0 };
@@ -92,8 +95,8 @@ impl ConventionWorld {
                     [0, 1, 2].map(|host| self.versions(host))
                 ));
             }
-            let (asker, key) =
-                (self.random.below(3) as usize, SAVERS.start + self.random.below(SAVERS.end - SAVERS.start));
+            let asker = self.random.below(3) as usize;
+            let key = SAVERS.start + self.random.below(SAVERS.end - SAVERS.start);
             // This skips the actors that retire after each message, because they could not keep up.
             if self.random.chance(percent) && key % 3 != 2 {
                 self.put(asker, key);

@@ -73,7 +73,8 @@ impl ConventionWorld {
 
     /// Sends a lease renewal to another host, as if that host were the leader.
     fn renew_with(&self, host: usize, leader: usize, answers: &DiskAnswers) {
-        let (leader, answers) = (self.machines[leader].key().node(), answers.clone());
+        let leader = self.machines[leader].key().node();
+        let answers = answers.clone();
         self.machines[host].within(|handle| {
             let handle = handle.clone();
             let renewal = Renewal { node: handle.me(), boot: handle.boot(), generation: 1, number: 1 };

@@ -16,7 +16,8 @@ impl ConventionWorld {
         self.idle_for(300)?;
         // One host is drained and restarted while the others send asks.
         let leaving = self.random.below(3) as usize;
-        let (askers, host) = ([(leaving + 1) % 3, (leaving + 2) % 3], self.machines[leaving].name());
+        let askers = [(leaving + 1) % 3, (leaving + 2) % 3];
+        let host = self.machines[leaving].name();
         self.put_for(1000, &askers)?;
         self.operate(OperatorCommand::Drain {
             host: host.clone(),

@@ -53,7 +53,8 @@ impl ConventionWorld {
         self.active.push(ActiveFault { fault: ConventionFault::FreezeAgent, host, other, until: self.now + lasts });
         self.update_paths();
         self.pass(lasts)?;
-        let (until, mut closed) = (self.now + WARM_UP, BTreeSet::new());
+        let until = self.now + WARM_UP;
+        let mut closed = BTreeSet::new();
         while self.now < until {
             self.step()?;
             self.links_stay_closed(start, &mut closed)?;

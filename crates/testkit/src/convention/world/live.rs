@@ -47,7 +47,8 @@ impl ConventionWorld {
         while self.now < until {
             let lifetime = Duration::from_millis(self.random.below(4000));
             self.in_some_worker(|system| observers::create_mortal(system, lifetime));
-            let (name, host) = (name_of(self.random.below(NAMES)), format!("h{}", 1 + self.random.below(3)));
+            let name = name_of(self.random.below(NAMES));
+            let host = format!("h{}", 1 + self.random.below(3));
             match self.random.below(12) {
                 0 => self.operate(OperatorCommand::Move { target: name.clone(), host, discard_unsaved: false }),
                 1 => {

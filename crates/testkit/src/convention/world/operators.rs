@@ -36,7 +36,8 @@ struct Operator<'a> {
 
 impl ConventionWorld {
     pub(in crate::convention) fn operators(&mut self) -> Result<(), String> {
-        (self.quiet, self.checks.saved.trouble) = (true, Trouble::Any);
+        self.quiet = true;
+        self.checks.saved.trouble = Trouble::Any;
         let members = 1 + self.random.below(4) as usize;
         self.machines[members..].iter_mut().for_each(|machine| machine.is_spare = true);
         self.form()?;
@@ -57,7 +58,8 @@ impl Operator<'_> {
     fn act(&mut self) -> Result<(), String> {
         let random = &mut self.world.random;
         self.hot_keys = SAVERS.filter(|_| random.chance(50)).collect();
-        let (operation, pause) = (random.one(&OPERATIONS).unwrap_or(Operation::Join), random.one(&[0, 0, 300, 2000]));
+        let operation = random.one(&OPERATIONS).unwrap_or(Operation::Join);
+        let pause = random.one(&[0, 0, 300, 2000]);
         self.pass(pause.unwrap_or(0))?;
         let members = self.members();
         let host = self.world.random.one(&members).ok_or("no host is left")?;
@@ -165,14 +167,16 @@ impl Operator<'_> {
         self.world.kill(host);
         let machine = &mut self.world.machines[host];
         machine.wipe();
-        (machine.is_spare, machine.is_leaving) = (true, false);
+        machine.is_spare = true;
+        machine.is_leaving = false;
         self.watch.forget(host);
         self.old_disks.remove(&host);
     }
 
     fn remove(&mut self, host: usize, evicts: bool) -> Result<bool, String> {
         self.world.machines[host].is_leaving = true;
-        let (other, name) = (self.another_than(host), self.world.machines[host].name());
+        let other = self.another_than(host);
+        let name = self.world.machines[host].name();
         let removed = match evicts {
             true => self.command(other, OperatorCommand::Evict { host: name, force: false, discard_unsaved: false })?,
             false => self.command(host, OperatorCommand::Leave { force: false, discard_unsaved: false })?,
@@ -230,7 +234,8 @@ impl Operator<'_> {
         let evict =
             OperatorCommand::Evict { host: self.world.machines[host].name(), force: false, discard_unsaved: false };
         self.destroy(host);
-        let (pause, until) = (self.world.random.below(3000), self.world.now + AGREEMENT_TIMEOUT);
+        let pause = self.world.random.below(3000);
+        let until = self.world.now + AGREEMENT_TIMEOUT;
         self.pass(pause)?;
         while let Err(why) = self.command(other, evict.clone())? {
             if self.world.now > until {
@@ -257,7 +262,8 @@ impl Operator<'_> {
         self.world.tell(format!("h{} loses its power", host + 1));
         self.world.machines[host].states.cut_power(0);
         self.world.lose_power(host);
-        let (disk, random) = (&self.world.machines[host].states, &mut self.world.random);
+        let disk = &self.world.machines[host].states;
+        let random = &mut self.world.random;
         disk.restore_power(|| random.chance(50));
         self.old_disks.entry(host).or_insert_with(|| disk.duplicate());
         let down = self.world.random.below(5000);
@@ -324,7 +330,8 @@ impl Operator<'_> {
     }
 
     fn until_no_lag_is_shown(&mut self) -> Result<Value, String> {
-        let (host, members) = (self.members()[0], self.members().len());
+        let host = self.members()[0];
+        let members = self.members().len();
         let count = if members < 3 { members } else { odeon_cluster::voters::size(members) };
         self.until_status(host, "the replicas catch up", |status| {
             let replicas = status["states"]["replicas"].as_array().map_or(&[][..], Vec::as_slice);

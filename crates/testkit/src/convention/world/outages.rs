@@ -29,7 +29,9 @@ impl ConventionWorld {
         self.active.extend((0..self.machines.len()).map(far).collect::<Vec<_>>());
         self.update_paths();
         self.form()?;
-        let (until, lost, leader) = (self.now + WARM_UP * 3, self.checks.leases_lost, self.current_leader());
+        let until = self.now + WARM_UP * 3;
+        let lost = self.checks.leases_lost;
+        let leader = self.current_leader();
         while self.now < until {
             self.step()?;
             if self.checks.leases_lost > lost || self.current_leader() != leader {
@@ -46,7 +48,8 @@ impl ConventionWorld {
         self.form()?;
         let leader = self.current_leader().ok_or("nobody leads")?;
         let host = (leader + 1 + self.random.below(self.machines.len() as u64 - 1) as usize) % self.machines.len();
-        let (until, lost) = (self.now + lasts, self.checks.leases_lost);
+        let until = self.now + lasts;
+        let lost = self.checks.leases_lost;
         self.tell(format!("h{} and h{}, which leads, do not reach each other", host + 1, leader + 1));
         self.active.push(ActiveFault { fault: ConventionFault::Split, host, other: leader, until });
         self.update_paths();

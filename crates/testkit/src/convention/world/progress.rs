@@ -27,7 +27,8 @@ impl ConventionWorld {
         self.form()?;
         self.idle_for(1200)?;
         FAN_IN.for_each(|key| self.dispatch(key, 40, |_| (vec![SINK.to_string()], 0)));
-        let (size, is_ring) = (1 + self.random.below(GRAPH.end - GRAPH.start), self.random.chance(50));
+        let size = 1 + self.random.below(GRAPH.end - GRAPH.start);
+        let is_ring = self.random.chance(50);
         let has_slow_disks = self.random.chance(30);
         for key in SOURCES {
             // The outboxes of two sources overflow just before a fault.
@@ -55,7 +56,8 @@ impl ConventionWorld {
 
     /// Returns a route with cycles and the size of its package. A few routes end at a key that is not valid.
     fn route(&mut self, size: u64, is_ring: bool, padding: u64) -> (Vec<String>, u64) {
-        let (first, hops) = (self.random.below(size), 2 + self.random.below(3));
+        let first = self.random.below(size);
+        let hops = 2 + self.random.below(3);
         let keys = (0..hops).map(|hop| if is_ring { (first + hop) % size } else { self.random.below(size) });
         let mut route = Vec::from_iter(keys.map(|key| (GRAPH.start + key).to_string()));
         if self.random.chance(3) {

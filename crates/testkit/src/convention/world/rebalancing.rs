@@ -21,7 +21,8 @@ impl ConventionWorld {
         let empty = self.random.below(3) as usize;
         self.empty_host(empty)?;
         self.ask_all(18)?;
-        let (held, granted) = (self.names_held_by(empty), self.checks.granted);
+        let held = self.names_held_by(empty);
+        let granted = self.checks.granted;
         if !(4..=ACTORS as usize / 3).contains(&held) {
             return Err(format!("h{} holds {held} of {ACTORS} names after rebalancing", empty + 1));
         }

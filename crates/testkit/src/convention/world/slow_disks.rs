@@ -21,7 +21,8 @@ impl ConventionWorld {
     /// The leader stays, every host keeps its lease, and names are granted. Then a killed leader is replaced.
     pub(in crate::convention) fn slow_disks(&mut self) -> Result<(), String> {
         self.form()?;
-        let (leader, granted) = (self.current_leader().ok_or("there is no leader")?, self.checks.granted);
+        let leader = self.current_leader().ok_or("there is no leader")?;
+        let granted = self.checks.granted;
         self.slow_down_disks();
         let until = self.now + LASTS;
         while self.now < until {
@@ -44,7 +45,8 @@ impl ConventionWorld {
     /// A leader with the only slow disk hands over, and no lease is lost.
     pub(in crate::convention) fn slow_leader(&mut self) -> Result<(), String> {
         self.form()?;
-        let (leader, lost) = (self.current_leader().ok_or("there is no leader")?, self.checks.leases_lost);
+        let leader = self.current_leader().ok_or("there is no leader")?;
+        let lost = self.checks.leases_lost;
         self.machines[leader].disk.set_sync(Duration::from_millis(400));
         self.until_another_leads(leader)?;
         self.idle_for(5000)?;
@@ -54,8 +56,10 @@ impl ConventionWorld {
     /// The leader of three voters is killed, and only the survivor with a slow disk has the whole log.
     pub(in crate::convention) fn slow_successor(&mut self) -> Result<(), String> {
         self.form()?;
-        let (leader, offset) = (self.current_leader().ok_or("there is no leader")?, 1 + self.random.below(2) as usize);
-        let (lagging, slow) = ((leader + offset) % 3, (leader + 3 - offset) % 3);
+        let leader = self.current_leader().ok_or("there is no leader")?;
+        let offset = 1 + self.random.below(2) as usize;
+        let lagging = (leader + offset) % 3;
+        let slow = (leader + 3 - offset) % 3;
         self.kill(lagging);
         self.idle_for(5000)?;
         self.kill(leader);

@@ -15,7 +15,8 @@ impl ConventionWorld {
         self.idle_for(300)?;
         let mut reactivations = 0;
         for _ in 0..4 {
-            let (granted, answered) = (self.checks.granted, self.checks.saved.answered);
+            let granted = self.checks.granted;
+            let answered = self.checks.saved.answered;
             self.wake_all()?;
             reactivations += (self.checks.saved.answered - answered).saturating_sub(self.checks.granted - granted);
         }
@@ -45,11 +46,13 @@ impl ConventionWorld {
     /// Asks every actor once, moves or stops one of them, and waits until they are about to be deactivated or have been for a while.
     fn wake_all(&mut self) -> Result<(), String> {
         for key in SLEEPERS {
-            let (asker, pause) = (self.random.below(3) as usize, self.random.below(30));
+            let asker = self.random.below(3) as usize;
+            let pause = self.random.below(30);
             self.put(asker, key);
             self.idle_for(pause)?;
         }
-        let (before, after) = (self.random.below(1400), 900 + self.random.below(600));
+        let before = self.random.below(1400);
+        let after = 900 + self.random.below(600);
         self.idle_for(before)?;
         let target = name_of(self.random.one(&SLEEPERS).unwrap_or_default());
         let host = format!("h{}", 1 + self.random.below(3));

@@ -15,7 +15,8 @@ impl ConventionWorld {
     pub(in crate::convention) fn workflows(&mut self) -> Result<(), String> {
         self.quiet = true;
         // In half of the runs, the clock of one of the three hosts is wrong by ten minutes.
-        let (wrong, error) = (self.random.below(6) as usize, if self.random.chance(50) { 600 } else { -600 });
+        let wrong = self.random.below(6) as usize;
+        let error = if self.random.chance(50) { 600 } else { -600 };
         for (index, machine) in self.machines.iter_mut().enumerate() {
             machine.set_time_of_day(if index == wrong { error } else { 0 });
         }
@@ -45,8 +46,10 @@ impl ConventionWorld {
     fn order_for(&mut self, millis: u64) -> Result<(), String> {
         let until = self.now + Duration::from_millis(millis);
         while self.now < until {
-            let (key, to) = (self.some_journal(), self.some_journal());
-            let (target, host) = (name_of(self.some_journal()), format!("h{}", 1 + self.random.below(3)));
+            let key = self.some_journal();
+            let to = self.some_journal();
+            let target = name_of(self.some_journal());
+            let host = format!("h{}", 1 + self.random.below(3));
             match self.random.below(25) {
                 0 => self.operate(OperatorCommand::Move { target, host, discard_unsaved: false }),
                 1 => self.operate(OperatorCommand::Stop { target, forget: false, discard_unsaved: false }),

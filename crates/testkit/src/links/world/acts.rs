@@ -128,7 +128,8 @@ impl LinksWorld {
                 FaultPhase::Unplaced | FaultPhase::Stopping => self.stop_one(),
                 FaultPhase::Unconnected => {
                     let pairs: Vec<_> = self.pipes.keys().copied().collect();
-                    let (pair, now) = (self.random.one(&pairs).expect("there are pipes"), self.now);
+                    let pair = self.random.one(&pairs).expect("there are pipes");
+                    let now = self.now;
                     self.pipes.get_mut(&pair).expect("pipes stay").break_off(now, &mut self.random);
                 }
                 FaultPhase::Fencing => {
@@ -204,7 +205,8 @@ impl LinksWorld {
         self.tell_story(format!("{id} of {node} is killed"));
         let worker = self.host(node).workers.get_mut(&id).expect("it is there");
         worker.dead = true;
-        let (sources, blocks) = (worker.sources.clone(), worker.blocks);
+        let sources = worker.sources.clone();
+        let blocks = worker.blocks;
         let receivers = self.directory.receivers_at(node, Some(&blocks));
         self.orphan(&sources);
         stage::with(|stage| {
@@ -221,7 +223,8 @@ impl LinksWorld {
         let receivers = self.directory.receivers_at(node, None);
         let host = self.host(node);
         host.up = false;
-        let (boot, workers) = (host.boot, std::mem::take(&mut host.workers));
+        let boot = host.boot;
+        let workers = std::mem::take(&mut host.workers);
         for (id, worker) in &workers {
             self.note_counts((node, boot), *id, worker);
             self.orphan(&worker.sources);

@@ -95,7 +95,8 @@ impl LinksWorld {
 
     /// Sends the data that an end has queued.
     fn send(&mut self, lanes: &Lanes, to: usize, pipe: &mut AgentPipe) -> bool {
-        let (now, end) = (self.now, 1 - to);
+        let now = self.now;
+        let end = 1 - to;
         let mut moved = false;
         for lane in 0..LANES {
             while let Some(bytes) = lanes.simulated().take(lane) {

@@ -37,12 +37,14 @@ impl LinksWorld {
             }
         }
         let span = FAULT_PERIOD.as_micros() as u64;
-        let (start_takes, stop_takes) = (self.random.below(150), self.random.below(150));
+        let start_takes = self.random.below(150);
+        let stop_takes = self.random.below(150);
         stage::with(|stage| {
-            (stage.start_takes, stage.stop_takes) =
-                (Duration::from_millis(start_takes), Duration::from_millis(stop_takes));
+            stage.start_takes = Duration::from_millis(start_takes);
+            stage.stop_takes = Duration::from_millis(stop_takes);
         });
-        let (mut left, senders) = (MESSAGES + self.random.below(2_000), 5 + self.random.below(4));
+        let mut left = MESSAGES + self.random.below(2_000);
+        let senders = 5 + self.random.below(4);
         for from in 0..senders {
             let count = (left / (senders - from)).max(1);
             left = left.saturating_sub(count);

@@ -14,7 +14,8 @@ use std::{io, sync::Arc};
 /// Accepts streams until the connection closes, and serves each one in its own task. QUIC's stream limit bounds the number of tasks that
 /// wait for a permit. The requests of a peer that obeys QC-1 never wait.
 pub(super) async fn answer_all(connection: quinn::Connection, peer: Peer, serve: Arc<dyn ServePeer>) {
-    let (room, peer) = (Arc::<RequestPermits>::default(), Arc::new(peer));
+    let room = Arc::<RequestPermits>::default();
+    let peer = Arc::new(peer);
     let mut accepted = 0;
     while let Ok((send, receive)) = connection.accept_bi().await {
         accepted += 1;
@@ -22,7 +23,10 @@ pub(super) async fn answer_all(connection: quinn::Connection, peer: Peer, serve:
         if accepted == QUIET_STREAMS.into_inner() / 2 {
             connection.set_max_concurrent_bi_streams(STREAMS);
         }
-        let (connection, peer, serve, room) = (connection.clone(), peer.clone(), serve.clone(), room.clone());
+        let connection = connection.clone();
+        let peer = peer.clone();
+        let serve = serve.clone();
+        let room = room.clone();
         tokio::spawn(boxed(async move {
             let outcome = answer(&peer, &*serve, (send, receive), &room).await;
             if let Err(why) = outcome {

@@ -11,7 +11,10 @@ use std::task::Waker;
 /// Each byte selects an event on a lane. An event from the peer is followed by its number.
 pub(crate) fn lanes(mut bytes: &[u8]) {
     resume(bytes);
-    let (mut out, mut inbound, mut received, mut large) = (Outbound::default(), Inbound::default(), 0, 0);
+    let mut out = Outbound::default();
+    let mut inbound = Inbound::default();
+    let mut received = 0;
+    let mut large = 0;
     inbound.begin(1);
     while let Some((&event, rest)) = bytes.split_first() {
         bytes = rest;
@@ -28,7 +31,8 @@ pub(crate) fn lanes(mut bytes: &[u8]) {
             4 => drop(out.acknowledge(number(&mut bytes))),
             5 => drop(out.resume(Some(number(&mut bytes)).filter(|number| number % 2 == 0))),
             6 => {
-                let (session, first) = (u64::from(event >> 7), number(&mut bytes));
+                let session = u64::from(event >> 7);
+                let first = number(&mut bytes);
                 let fresh = inbound.fresh(session, first, vec![BytesMut::new(); 3]);
                 assert!(fresh.len() <= 3 && (session == 1 || fresh.is_empty()));
                 assert!(inbound.received() >= received, "a received frame stays received");

@@ -92,7 +92,8 @@ impl Resume {
     }
 
     pub(super) fn read(mut bytes: &[u8]) -> Self {
-        let (session, known) = (bytes.get_u64_le(), bytes.get_u64_le());
+        let session = bytes.get_u64_le();
+        let known = bytes.get_u64_le();
         Self { session, known, received: std::array::from_fn(|_| bytes.get_u64_le()) }
     }
 }
@@ -125,7 +126,8 @@ async fn run(shared: Arc<LanesInner>, connection: Connection, generation: u64) {
         connection.close(code, &why.to_string());
     }
     tasks.shutdown().await;
-    let (why, kind): (ConnectionClosed, ConnectionPurpose) = (connection.closed().await, connection.kind());
+    let why: ConnectionClosed = connection.closed().await;
+    let kind: ConnectionPurpose = connection.kind();
     {
         let carrier = shared.carrier(kind);
         let mut link = carrier.link.lock();
@@ -240,7 +242,8 @@ async fn accept_lanes(state: ConnectionState, session: u64, early: Early) -> io:
         if readers.len() == LANES {
             return Err(garbage("more data streams than there are lanes"));
         }
-        let (state, opened) = (state.clone(), opened.clone());
+        let state = state.clone();
+        let opened = opened.clone();
         readers.spawn(async move {
             let mut stream = stream;
             match stream.read_u8().await? {
@@ -257,7 +260,8 @@ async fn open_lane(
     opened: Arc<[AtomicBool; LANES]>,
     mut stream: quinn::RecvStream,
 ) -> io::Result<()> {
-    let (lane, first) = (usize::from(stream.read_u8().await?), stream.read_u64_le().await?);
+    let lane = usize::from(stream.read_u8().await?);
+    let first = stream.read_u64_le().await?;
     let opened = opened.get(lane).filter(|_| lanes_of(state.kind).contains(&lane));
     let opened = opened.ok_or_else(|| no_lane(lane, state.kind))?;
     if opened.swap(true, Ordering::AcqRel) {
@@ -292,7 +296,8 @@ async fn read_lane(
             state.read.fetch_add(count as u64, Ordering::AcqRel);
             acks.received(count, ACK_LARGE_AFTER_BYTES);
         }
-        let (mut frames, mut bytes) = (Vec::new(), 0);
+        let mut frames = Vec::new();
+        let mut bytes = 0;
         let fault = loop {
             match splitter.next_frame() {
                 Ok(Some(frame)) => {
@@ -359,7 +364,8 @@ async fn write_lane(state: ConnectionState, lane: usize, first: u64) -> io::Resu
 /// Writes the lane of large frames in pieces, at the pace at which the peer reads.
 async fn write_large(state: &ConnectionState, mut stream: quinn::SendStream) -> io::Result<()> {
     let ConnectionState { shared, connection, progress, .. } = state;
-    let (mut sent, mut rtt) = (0, connection.rtt());
+    let mut sent = 0;
+    let mut rtt = connection.rtt();
     loop {
         let mut batch =
             poll_fn(|context| shared.take_batch(LARGE_LANE, context.waker()).map_or(Poll::Pending, Poll::Ready)).await;
@@ -388,7 +394,8 @@ async fn write_acks(state: ConnectionState, mut stream: quinn::SendStream) -> io
     let ConnectionState { shared, kind, read, .. } = state;
     let acks = &shared.carrier(kind).acks;
     let many = if kind == ConnectionPurpose::Large { ACK_LARGE_AFTER_BYTES } else { ACK_AFTER_BYTES };
-    let (mut acked, mut acked_read) = ([0; LANES], 0);
+    let mut acked = [0; LANES];
+    let mut acked_read = 0;
     loop {
         acks.some.notified().await;
         if acks.unacked.load(Ordering::Acquire) < many {
@@ -420,7 +427,8 @@ async fn read_acks(state: ConnectionState, mut stream: quinn::RecvStream) -> io:
     let mut bytes = [0; ACK_BYTES];
     loop {
         read_exact(&mut stream, &mut bytes).await?;
-        let (lane, mut count) = (usize::from(bytes[0]), &bytes[1..]);
+        let lane = usize::from(bytes[0]);
+        let mut count = &bytes[1..];
         if bytes[0] == LARGE_READ {
             progress.taken(count.get_u64_le());
             continue;

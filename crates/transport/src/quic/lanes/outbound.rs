@@ -189,7 +189,8 @@ impl Outbound {
     /// Turns the accumulated frames into a batch.
     fn seal(&mut self) {
         if self.gathered > 0 {
-            let (bytes, count) = (self.gathering.split().freeze(), std::mem::take(&mut self.gathered));
+            let bytes = self.gathering.split().freeze();
+            let count = std::mem::take(&mut self.gathered);
             self.append(bytes, count);
         }
     }
@@ -205,7 +206,8 @@ impl Outbound {
         if let Some(received) = received {
             self.acknowledge(received)?;
         }
-        (self.cursor, self.owed) = (0, None);
+        self.cursor = 0;
+        self.owed = None;
         Ok(self.batches.front().map_or(self.next, |batch| batch.first))
     }
 
@@ -258,7 +260,10 @@ impl Outbound {
         if let Some(batch) = unsent.front() {
             self.next = batch.first;
         }
-        (self.cursor, self.fresh, self.kept_bytes, self.unsent_bytes) = (0, 0, 0, 0);
+        self.cursor = 0;
+        self.fresh = 0;
+        self.kept_bytes = 0;
+        self.unsent_bytes = 0;
         self.owed = None;
         Undelivered { unsent: frames(unsent.make_contiguous()), unknown: frames(unknown.make_contiguous()) }
     }
@@ -490,7 +495,8 @@ mod tests {
         let back = out.take_back(odd);
         assert_eq!((numbers(&back.unknown), numbers(&back.unsent)), (vec![1, 3], vec![5]));
         // The peer turns out to have received the first two.
-        let (bytes, count) = (out.bytes(), 4);
+        let bytes = out.bytes();
+        let count = 4;
         assert_eq!(out.resume(Some(0)), Ok(0));
         let mut all = Vec::new();
         while let Some(bytes) = out.take(Waker::noop()) {
@@ -509,8 +515,10 @@ mod tests {
         /// Any order of pushing, writing, acknowledging and reconnecting delivers each frame once, in order.
         #[test]
         fn no_frame_is_lost_or_duplicated(steps in proptest::collection::vec((0u8..5, 0usize..40_000), 1..200)) {
-            let (mut out, mut pushed) = (Outbound::default(), 0u64);
-            let (mut received, mut stream_at) = (0u64, 0u64);
+            let mut out = Outbound::default();
+            let mut pushed = 0u64;
+            let mut received = 0u64;
+            let mut stream_at = 0u64;
             for (step, size) in steps {
                 match step {
                     0 | 1 => if out.push(frame(pushed, size, Class::Normal)).is_ok() { pushed += 1 },

@@ -96,7 +96,8 @@ impl SimulatedLanes<'_> {
 }
 
 fn cut(batch: &[u8]) -> io::Result<Vec<BytesMut>> {
-    let (mut splitter, mut frames) = (Splitter::default(), Vec::new());
+    let mut splitter = Splitter::default();
+    let mut frames = Vec::new();
     *splitter.buffer() = BytesMut::from(batch);
     while let Some(frame) = splitter.next_frame().map_err(io::Error::other)? {
         frames.push(frame);

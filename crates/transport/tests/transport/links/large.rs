@@ -25,7 +25,8 @@ fn numbers(frame: &BytesMut) -> (u32, u32) {
 /// Sends the frames of `there` over the link, returns credits in the other direction, and collects `wanted` frames.
 async fn carry((left, right): (Socket, Socket), there: &Outbox, gate: FrameGate, wanted: usize) -> Vec<BytesMut> {
     let back = Outbox::default();
-    let ((reader, writer), (far_reader, far_writer)) = (left.split().unwrap(), right.split().unwrap());
+    let (reader, writer) = left.split().unwrap();
+    let (far_reader, far_writer) = right.split().unwrap();
     let tasks = [
         tokio::spawn({
             let there = there.clone();
@@ -88,8 +89,8 @@ pub(super) async fn the_largest_frame_travels_whole(sockets: (Socket, Socket)) {
     assert_eq!(numbers(&got[0]), (2, 0));
     assert!(got[1] == frame.bytes());
     // The first three chunks are smaller. The last credits may still be in flight.
-    let ((left, credited), chunks) =
-        (outbox.large(), 3 + (frame.bytes().len() - 7 * CHUNK_BYTES).div_ceil(LARGE_FRAME_BYTES - HEADER_BYTES) as u64);
+    let (left, credited) = outbox.large();
+    let chunks = 3 + (frame.bytes().len() - 7 * CHUNK_BYTES).div_ceil(LARGE_FRAME_BYTES - HEADER_BYTES) as u64;
     assert!(left == 0 && credited <= chunks && credited + u64::from(CHUNKS_AHEAD) >= chunks, "{credited} of {chunks}");
 }
 
@@ -134,7 +135,8 @@ fn chunks_grow_until_another_frame_needs_the_link() {
 
 #[test]
 fn large_frames_of_any_kind_cross_in_both_directions_at_once() {
-    let (tell, control) = (Header { flow: 1, ..Header::new(Kind::Tell) }, Header::new(Kind::Control));
+    let tell = Header { flow: 1, ..Header::new(Kind::Tell) };
+    let control = Header::new(Kind::Control);
     for headers in [[tell, tell], [tell, control], [control, control]] {
         let sent = headers.map(|header| Frame::new(header, &[], &vec![7; 20 * CHUNK_BYTES]).bytes().clone());
         let (outboxes, mut received) = <([Outbox; 2], [Vec<BytesMut>; 2])>::default();
@@ -153,8 +155,8 @@ fn large_frames_of_any_kind_cross_in_both_directions_at_once() {
 
 #[test]
 fn a_credit_inside_a_chunk_counts() {
-    let (outbox, credit) =
-        (Outbox::default(), Frame::new(Header { correlation: 3, ..Header::new(Kind::Credit) }, &[], b""));
+    let outbox = Outbox::default();
+    let credit = Frame::new(Header { correlation: 3, ..Header::new(Kind::Credit) }, &[], b"");
     let mut frames = vec![BytesMut::from(&Frame::new(Header::new(Kind::Chunk), &[], credit.bytes()).bytes()[..])];
     Inlet::new(outbox.clone(), FrameGate::default()).take(&mut frames).unwrap();
     assert_eq!((frames.len(), outbox.large()), (0, (0, 3)));
@@ -162,12 +164,14 @@ fn a_credit_inside_a_chunk_counts() {
 
 #[tokio::test]
 async fn closed_gate_holds_back_only_large_frames() {
-    let (outbox, gate) = (Outbox::default(), FrameGate::default());
+    let outbox = Outbox::default();
+    let gate = FrameGate::default();
     gate.set(false);
     outbox.try_push_large(Class::Normal, message(1, 0, 20 * CHUNK_BYTES).bytes().clone()).unwrap();
     outbox.try_push_bytes(Class::Normal, message(2, 0, 10).bytes()).unwrap();
     let watching = tokio::spawn({
-        let (outbox, gate) = (outbox.clone(), gate.clone());
+        let outbox = outbox.clone();
+        let gate = gate.clone();
         async move {
             let left = 20 * CHUNK_BYTES + 112 - CHUNKS_AHEAD as usize * CHUNK_BYTES;
             timeout(LONG, async {
@@ -210,7 +214,8 @@ fn chunks_with_invalid_frames_are_refused() {
     inlet.take(&mut frames).unwrap_err();
     assert_eq!(frames.iter().map(numbers).collect::<Vec<_>>(), [(1, 0)]);
     // A frame may be split anywhere, and is delivered only when it is complete.
-    let (mut inlet, whole) = (alone(), message(1, 0, LARGE_FRAME_BYTES));
+    let mut inlet = alone();
+    let whole = message(1, 0, LARGE_FRAME_BYTES);
     let mut frames = whole.bytes().chunks(997).map(chunk).collect::<Vec<_>>();
     let last = frames.pop().unwrap();
     inlet.take(&mut frames).unwrap();

@@ -39,7 +39,8 @@ fn unix_pair() -> (Socket, Socket) {
 #[cfg(not(odeon_portable))]
 fn shared_pair() -> (Socket, Socket) {
     use odeon_transport::shared::{MemoryOffer, SharedMemory};
-    let ((mut ours, mut theirs), offer) = (unix_pair(), MemoryOffer::new().unwrap());
+    let (mut ours, mut theirs) = unix_pair();
+    let offer = MemoryOffer::new().unwrap();
     let (memory, bell) = SharedMemory::accept(&offer.as_fd().try_clone_to_owned().unwrap()).unwrap();
     ours.share(memory);
     theirs.share(offer.taken(bell));
@@ -89,7 +90,8 @@ over_all!(
 
 /// A thread sends frames singly or in bursts, with pauses of about the polling window. A polling runtime echoes them.
 async fn no_wake_is_lost_between_a_thread_and_a_router((left, right): (Socket, Socket)) {
-    let (there, back) = (Outbox::default(), Outbox::default());
+    let there = Outbox::default();
+    let back = Outbox::default();
     let router = LendingRuntime::start("test-router").unwrap();
     let echoing = router.handle().spawn(async move {
         let (reader, writer) = right.split().unwrap();
@@ -102,10 +104,12 @@ async fn no_wake_is_lost_between_a_thread_and_a_router((left, right): (Socket, S
         (read.unwrap(), written.unwrap())
     });
     let (mut frames, writer) = left.split_blocking(alone()).unwrap();
-    let (_guard, sending) = (frames.guard(), there.clone());
+    let _guard = frames.guard();
+    let sending = there.clone();
     there.write_directly(&writer);
     let asking = tokio::task::spawn_blocking(move || {
-        let (mut sent, mut got) = (0, 0);
+        let mut sent = 0;
+        let mut got = 0;
         for turn in 0..3000_u64 {
             for _ in 0..if turn % 500 == 0 { 400 } else { 1 } {
                 let write = |out: &mut BytesMut| out.extend_from_slice(frame(sent, 4000).bytes());
@@ -132,8 +136,8 @@ async fn no_wake_is_lost_between_a_thread_and_a_router((left, right): (Socket, S
 }
 
 async fn blocking_reader_drains_the_link_after_its_guard_is_dropped((left, right): (Socket, Socket)) {
-    let ((_reader, mut writer), (mut frames, _writer)) =
-        (left.split().unwrap(), right.split_blocking(alone()).unwrap());
+    let (_reader, mut writer) = left.split().unwrap();
+    let (mut frames, _writer) = right.split_blocking(alone()).unwrap();
     writer.write_all(frame(7, 9).bytes()).await.unwrap();
     drop(frames.guard());
     let mut got = Vec::new();
@@ -242,7 +246,8 @@ async fn unsent_frames_are_returned_after_the_peer_disconnects((left, right): (S
         outbox.try_push_bytes(Class::Normal, frame(number, 50_000).bytes()).unwrap();
     }
     let writing = {
-        let (outbox, (_, writer)) = (outbox.clone(), left.split().unwrap());
+        let outbox = outbox.clone();
+        let (_, writer) = left.split().unwrap();
         tokio::spawn(async move { write_frames(&outbox, writer).await })
     };
     let mut got = 0;
@@ -261,7 +266,8 @@ async fn unsent_frames_are_returned_after_the_peer_disconnects((left, right): (S
 }
 
 async fn nothing_counts_as_sent_once_the_peer_is_seen_to_be_gone((left, right): (Socket, Socket)) {
-    let (outbox, (reader, writer)) = (Outbox::default(), left.split().unwrap());
+    let outbox = Outbox::default();
+    let (reader, writer) = left.split().unwrap();
     drop(right);
     timeout(LONG, read_frames(reader, alone(), |_| panic!("no frame came"))).await.unwrap().unwrap();
     outbox.try_push_bytes(Class::Normal, frame(7, 10).bytes()).unwrap();
@@ -301,7 +307,8 @@ async fn queue_limit_holds_and_waiting_senders_make_progress() {
     tokio::task::yield_now().await;
     assert!(!waiting.is_finished());
     let (left, right) = Socket::memory();
-    let ((_keep, writer), (reader, _other)) = (left.split().unwrap(), right.split().unwrap());
+    let (_keep, writer) = left.split().unwrap();
+    let (reader, _other) = right.split().unwrap();
     let writing = tokio::spawn({
         let outbox = outbox.clone();
         async move { write_frames(&outbox, writer).await }
@@ -319,7 +326,8 @@ async fn queue_limit_holds_and_waiting_senders_make_progress() {
 
 #[tokio::test]
 async fn a_backlog_reuses_its_buffers_and_frees_them_once_it_is_written() {
-    let (outbox, frame) = (Outbox::default(), frame(0, 64 << 10));
+    let outbox = Outbox::default();
+    let frame = frame(0, 64 << 10);
     let (stream, mut peer) = tokio::io::duplex(1024);
     let push = |frames| (0..frames).for_each(|_| outbox.try_push_bytes(Class::Normal, frame.bytes()).unwrap());
     let mut read = async |frames: usize| {

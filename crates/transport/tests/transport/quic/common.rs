@@ -90,7 +90,8 @@ impl Agent {
         let recovery = settings.recovery.clone();
         let endpoint = Endpoint::on(UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).unwrap(), identity, settings).unwrap();
         let (sender, accepted) = mpsc::channel(16);
-        let (refusal, follows) = (Mutex::default(), AtomicBool::default());
+        let refusal = Mutex::default();
+        let follows = AtomicBool::default();
         let acceptor = Arc::new(TestAcceptor { sender, refusal, admit, follows, recovery });
         endpoint.listen(acceptor.clone());
         Self { address: endpoint.local_address().unwrap(), endpoint, acceptor, accepted }

@@ -33,8 +33,10 @@ async fn agents_identify_each_other_by_certificate() {
 
 #[tokio::test]
 async fn dialler_refuses_and_names_another_cluster() {
-    let (ours, theirs) = (authority(0xaaaa), authority(0xbbbb));
-    let (a, b) = (Agent::start(&ours), Agent::start(&theirs));
+    let ours = authority(0xaaaa);
+    let theirs = authority(0xbbbb);
+    let a = Agent::start(&ours);
+    let b = Agent::start(&theirs);
     let error = soon(a.endpoint.dial(b.address, b.node(), ConnectionPurpose::Control)).await.unwrap_err();
     let wanted =
         DialError::OtherConvention { address: b.address, has: ConventionId(0xbbbb), wants: ConventionId(0xaaaa) };
@@ -44,8 +46,10 @@ async fn dialler_refuses_and_names_another_cluster() {
 
 #[tokio::test]
 async fn acceptor_refuses_and_names_another_cluster() {
-    let (ours, theirs) = (authority(0xaaaa), authority(0xbbbb));
-    let (key, a) = (NodeKey::create().unwrap(), Agent::start(&ours));
+    let ours = authority(0xaaaa);
+    let theirs = authority(0xbbbb);
+    let key = NodeKey::create().unwrap();
+    let a = Agent::start(&ours);
     // A dialler that accepts any server still presents its own certificate.
     let leaf = theirs.issue(key.public(), Role::Voter, SystemTime::now()).unwrap();
     let mut tls = rustls::ClientConfig::builder_with_provider(odeon_transport::tls::provider())
@@ -83,7 +87,8 @@ async fn peer_without_a_certificate_cannot_use_member_protocols() {
 #[tokio::test]
 async fn reassigned_address_is_reported() {
     let authority = authority(7);
-    let (a, b) = (Agent::start(&authority), Agent::start(&authority));
+    let a = Agent::start(&authority);
+    let b = Agent::start(&authority);
     let error = soon(a.endpoint.dial(b.address, NodeId(1), ConnectionPurpose::Data)).await.unwrap_err();
     assert_eq!(error, DialError::OtherNode { address: b.address, has: b.node(), wants: NodeId(1) });
 }
@@ -103,10 +108,12 @@ async fn an_expired_certificate_is_refused_at_both_ends() {
 #[tokio::test]
 async fn acceptors_refusal_reaches_the_dialler() {
     let authority = authority(7);
-    let (a, mut b) = (Agent::start(&authority), Agent::start(&authority));
+    let a = Agent::start(&authority);
+    let mut b = Agent::start(&authority);
     *b.acceptor.refusal.lock().unwrap() = Some("the host was evicted".into());
     let error = soon(a.endpoint.dial(b.address, b.node(), ConnectionPurpose::Control)).await.unwrap_err();
-    let (address, why) = (b.address, "the host was evicted".to_owned());
+    let address = b.address;
+    let why = "the host was evicted".to_owned();
     assert_eq!(error, DialError::Refused { address, code: Some(CloseCode::Refused), why });
     *b.acceptor.refusal.lock().unwrap() = None;
     a.dial(&mut b, ConnectionPurpose::Control).await;
@@ -149,7 +156,8 @@ async fn protocol_version_mismatch_is_reported() {
 #[tokio::test]
 async fn agents_with_different_recoveries_do_not_connect() {
     let authority = authority(7);
-    let (mut old, mut new) = (Agent::start(&authority), Agent::start(&authority));
+    let mut old = Agent::start(&authority);
+    let mut new = Agent::start(&authority);
     // A peer that claims a recovery without a valid proof is rejected, whether it dials or is dialled.
     old.acceptor.follows.store(true, Ordering::Relaxed);
     let mut liar = Agent::start(&authority);
@@ -162,7 +170,8 @@ async fn agents_with_different_recoveries_do_not_connect() {
 
     let recovery = Recovery::sign(5, &authority).unwrap();
     new.acceptor.recovery.rise(recovery.clone());
-    let (back, on) = (old.address, new.address);
+    let back = old.address;
+    let on = new.address;
     let ahead = soon(old.endpoint.dial(on, new.node(), ConnectionPurpose::Control)).await.unwrap_err();
     assert_eq!(ahead, DialError::OtherRecovery { address: on, has: recovery, wants: 0 });
     let behind = soon(new.endpoint.dial(back, old.node(), ConnectionPurpose::Data)).await.unwrap_err();
@@ -188,7 +197,8 @@ async fn silent_address_is_unreachable() {
     settings.dial_within = Duration::from_millis(200);
     let own = identity(&authority, &key, SystemTime::now());
     let any = || UdpSocket::bind("127.0.0.1:0").unwrap();
-    let (endpoint, free) = (Endpoint::on(any(), own, settings).unwrap(), any());
+    let endpoint = Endpoint::on(any(), own, settings).unwrap();
+    let free = any();
     let error =
         soon(endpoint.dial(free.local_addr().unwrap(), NodeId(1), ConnectionPurpose::Control)).await.unwrap_err();
     assert!(matches!(error, DialError::Unreachable { .. }), "{error:?}");
@@ -197,7 +207,8 @@ async fn silent_address_is_unreachable() {
 #[tokio::test]
 async fn a_rotated_certificate_is_used_and_connections_stay() {
     let authority = authority(7);
-    let (a, mut b) = (Agent::start(&authority), Agent::start(&authority));
+    let a = Agent::start(&authority);
+    let mut b = Agent::start(&authority);
     let (before, _held) = a.dial(&mut b, ConnectionPurpose::Control).await;
     let identity = b.endpoint.identity().clone();
     let later = SystemTime::now() + Duration::from_secs(120);
@@ -210,8 +221,10 @@ async fn a_rotated_certificate_is_used_and_connections_stay() {
 
 #[tokio::test]
 async fn a_new_root_takes_over_step_by_step() {
-    let (old, new) = (authority(7), authority(7));
-    let (a, mut b) = (Agent::start(&old), Agent::start(&old));
+    let old = authority(7);
+    let new = authority(7);
+    let a = Agent::start(&old);
+    let mut b = Agent::start(&old);
     let both = vec![new.certificate().clone(), old.certificate().clone()];
     for agent in [&a, &b] {
         let identity = agent.endpoint.identity();
@@ -235,7 +248,8 @@ async fn a_closed_endpoint_leaves_no_tasks() {
     let metrics = tokio::runtime::Handle::current().metrics();
     let before = metrics.num_alive_tasks();
     {
-        let (a, mut b) = (Agent::start(&authority), Agent::start(&authority));
+        let a = Agent::start(&authority);
+        let mut b = Agent::start(&authority);
         let (_held, _other) = a.dial(&mut b, ConnectionPurpose::Control).await;
         assert!(metrics.num_alive_tasks() > before);
         soon(a.endpoint.close("the agent stops")).await;
@@ -247,7 +261,8 @@ async fn a_closed_endpoint_leaves_no_tasks() {
 #[tokio::test]
 async fn knock_checks_reachability_without_affecting_connections() {
     let authority = authority(7);
-    let (a, mut b) = (Agent::start(&authority), Agent::start(&authority));
+    let a = Agent::start(&authority);
+    let mut b = Agent::start(&authority);
     let (dialled, _accepted) = a.dial(&mut b, ConnectionPurpose::Control).await;
     let knock = |node| a.endpoint.knock(b.address, node, Duration::from_secs(5));
     soon(knock(b.node())).await.unwrap().unwrap();

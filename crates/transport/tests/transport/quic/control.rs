@@ -32,7 +32,9 @@ struct Service {
 
 impl ServePeer for Service {
     fn request(&self, from: &Peer, body: Bytes) -> BoxFuture<'static, Bytes> {
-        let (from, release, running) = (from.node, self.release.clone(), self.running.clone());
+        let from = from.node;
+        let release = self.release.clone();
+        let running = self.running.clone();
         Box::pin(async move {
             running.fetch_add(1, Ordering::SeqCst);
             match &body[..] {
@@ -85,21 +87,25 @@ struct Pair {
 
 async fn pair() -> Pair {
     let authority = authority(7);
-    let (a, mut b) = (Agent::start(&authority), Agent::start(&authority));
+    let a = Agent::start(&authority);
+    let mut b = Agent::start(&authority);
     let ends = a.dial(&mut b, ConnectionPurpose::Control).await;
     serve((a, b), ends)
 }
 
 fn serve((a, b): (Agent, Agent), (dialled, accepted): (Connection, Connection)) -> Pair {
     let (sender, datagrams) = mpsc::channel(16);
-    let (release, running, dropped) = (Arc::<Notify>::default(), Arc::default(), Arc::<AtomicBool>::default());
+    let release = Arc::<Notify>::default();
+    let running = Arc::default();
+    let dropped = Arc::<AtomicBool>::default();
     let service = Arc::new(Service {
         datagrams: sender,
         release: release.clone(),
         running: Arc::clone(&running),
         dropped: dropped.clone(),
     });
-    let (client, server) = (Control::start(dialled, service.clone()), Control::start(accepted, service));
+    let client = Control::start(dialled, service.clone());
+    let server = Control::start(accepted, service);
     Pair { client, server, datagrams, release, running, dropped, agents: (a, b) }
 }
 
@@ -239,7 +245,8 @@ async fn lost_connection_fails_requests_in_flight() {
 #[tokio::test]
 async fn a_quiet_connection_carries_as_many_requests_as_any_other() {
     let authority = authority(7);
-    let (a, mut b) = (Agent::start(&authority), Agent::start(&authority));
+    let a = Agent::start(&authority);
+    let mut b = Agent::start(&authority);
     let ends =
         (soon(a.endpoint.dial_quiet(b.address, b.node())).await.unwrap(), soon(b.accepted.recv()).await.unwrap());
     let pair = serve((a, b), ends);
@@ -260,13 +267,15 @@ async fn a_quiet_connection_carries_as_many_requests_as_any_other() {
 async fn a_quiet_connection_notices_a_silent_peer_only_when_it_is_used() {
     const IDLE: Duration = Duration::from_millis(900);
     for dialler_is_silenced in [false, true] {
-        let (authority, settings) = (authority(7), Settings { idle: IDLE, ..Settings::new(Boot(1)) });
+        let authority = authority(7);
+        let settings = Settings { idle: IDLE, ..Settings::new(Boot(1)) };
         let start = || {
             let own = identity(&authority, &NodeKey::create().unwrap(), SystemTime::now());
             Agent::with_settings(own, settings.clone(), None)
         };
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-        let (other, (silence, silenced)) = (runtime.handle().clone(), tokio::sync::oneshot::channel::<()>());
+        let other = runtime.handle().clone();
+        let (silence, silenced) = tokio::sync::oneshot::channel::<()>();
         let thread = std::thread::spawn(move || (runtime.block_on(silenced), runtime));
         let steady = start();
         let silent = {
@@ -274,7 +283,9 @@ async fn a_quiet_connection_notices_a_silent_peer_only_when_it_is_used() {
             start()
         };
         let (a, mut b) = if dialler_is_silenced { (silent, steady) } else { (steady, silent) };
-        let (endpoint, address, node) = (a.endpoint.clone(), b.address, b.node());
+        let endpoint = a.endpoint.clone();
+        let address = b.address;
+        let node = b.node();
         let dialler = if dialler_is_silenced { other } else { tokio::runtime::Handle::current() };
         let dialled = soon(dialler.spawn(async move { endpoint.dial_quiet(address, node).await })).await.unwrap();
         let ends = (dialled.unwrap(), soon(b.accepted.recv()).await.unwrap());

@@ -152,7 +152,8 @@ async fn each_bad_token_is_refused_with_its_reason() {
         assert_eq!(setup.try_token(&token).await.unwrap_err(), setup.refused(denied));
     }
     // The id of a good token with the secret of another one.
-    let (good, mut forged) = (setup.token(Role::Member, None), setup.token(Role::Member, None));
+    let good = setup.token(Role::Member, None);
+    let mut forged = setup.token(Role::Member, None);
     forged.id = good.id;
     assert_eq!(setup.try_token(&forged).await.unwrap_err(), setup.refused(Refused::NotProven));
     // A client token whose role was changed to "voter". The proof covers the role, but the registry has the real one.
@@ -169,7 +170,8 @@ async fn joiner_sends_no_request_to_another_cluster() {
     let elsewhere = authority(0xbad);
     let token = JoinToken::create(Role::Member, elsewhere.pin()).unwrap();
     let error = setup.try_token(&token).await.unwrap_err();
-    let (pin, has) = (elsewhere.pin(), setup.authority.pin());
+    let pin = elsewhere.pin();
+    let has = setup.authority.pin();
     assert_eq!(error, JoinError::WrongPin { address: setup.agent.address, pin, has });
     assert!(error.to_string().contains("belongs to a different cluster than the token"));
     assert!(setup.registry.attempts.lock().unwrap().is_empty());

@@ -87,8 +87,10 @@ pub(crate) struct Pair {
 impl Pair {
     pub(crate) fn new() -> Self {
         let authority = authority(7);
-        let (a, b) = (Agent::start(&authority), Agent::start(&authority));
-        let (at_a, at_b) = (Arc::<Sink>::default(), Arc::<Sink>::default());
+        let a = Agent::start(&authority);
+        let b = Agent::start(&authority);
+        let at_a = Arc::<Sink>::default();
+        let at_b = Arc::<Sink>::default();
         let to_b = Lanes::new(b.node(), Boot(1), at_a.clone());
         let to_a = Lanes::new(a.node(), Boot(1), at_b.clone());
         Self { a, b, to_b, to_a, at_a, at_b }
@@ -322,7 +324,8 @@ async fn connections_for_large_frames_use_their_own_runtime() {
         let settings = Settings { large: Some(large.handle().clone()), ..Settings::new(Boot(1)) };
         Agent::with_settings(identity, settings, None)
     };
-    let (a, mut b) = (start(), start());
+    let a = start();
+    let mut b = start();
     let _frames = a.dial(&mut b, ConnectionPurpose::Data).await;
     assert_eq!(alive(), 0, "others are carried where they always were");
     let (dialled, accepted) = a.dial(&mut b, ConnectionPurpose::Large).await;

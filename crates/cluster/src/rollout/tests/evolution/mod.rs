@@ -25,8 +25,10 @@ fn schema_of(state: &Type) -> WorkerSchema {
 }
 
 fn plan(old: &Type, new: &Type, states: &[Vec<u8>]) -> Plan {
-    let (old, new) = (schema_of(old), schema_of(new));
-    let (mut plan, mut scan) = (Plan::compare(&old, &new), StateScan::new(Some(&old), &new, false));
+    let old = schema_of(old);
+    let new = schema_of(new);
+    let mut plan = Plan::compare(&old, &new);
+    let mut scan = StateScan::new(Some(&old), &new, false);
     states.iter().for_each(|state| scan.check_state("t/key", "t", state));
     scan.finish(&mut plan);
     plan
@@ -37,10 +39,8 @@ fn save(of: &Type, value: &Value) -> Vec<u8> {
 }
 
 fn load(of: &Type, state: &[u8]) -> Result<Value, String> {
-    let (schema, fields) = (
-        StateSchema { own: StateSchema::fields_of(of.shape()), ..StateSchema::default() },
-        read_fields(state).unwrap(),
-    );
+    let schema = StateSchema { own: StateSchema::fields_of(of.shape()), ..StateSchema::default() };
+    let fields = read_fields(state).unwrap();
     let parsed: Vec<_> = fields.iter().map(SavedField::parsed).collect();
     let (conversion, sources) = schema.conversion(&parsed, Route::Direct, &[])?;
     let bytes: Vec<u8> = sources.iter().flat_map(|source| fields[*source].value.clone()).collect();

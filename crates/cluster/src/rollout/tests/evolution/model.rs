@@ -127,7 +127,8 @@ pub(super) enum Edit {
 impl Edit {
     pub(super) fn random(old: &Type, random: &mut Random) -> (Type, Self) {
         loop {
-            let (mut new, depth) = (old.clone(), random.below(4));
+            let mut new = old.clone();
+            let depth = random.below(4);
             let part = new.part(random, depth);
             let edit = if depth == 0 || random.below(4) > 0 { Self::of_members(part, random) } else { None };
             if let Some(edit) = edit.or_else(|| Self::of_value(part, random).filter(|_| depth > 0))
@@ -141,7 +142,8 @@ impl Edit {
     fn of_members(part: &mut Type, random: &mut Random) -> Option<Self> {
         let is_struct = matches!(part, Type::Struct(_));
         let (Type::Struct(members) | Type::Enum(members)) = part else { return None };
-        let (at, fresh) = (random.below(members.len()), format!("m{}", random.id()));
+        let at = random.below(members.len());
+        let fresh = format!("m{}", random.id());
         let member = &mut members[at];
         Some(match random.below(8) {
             0 => {
@@ -169,7 +171,8 @@ impl Edit {
                 Self::RenameForgettingOlderNames
             }
             _ => {
-                (member.name, member.was) = (fresh, Vec::new());
+                member.name = fresh;
+                member.was = Vec::new();
                 Self::RenameWithoutWas
             }
         })

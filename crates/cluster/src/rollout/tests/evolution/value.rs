@@ -34,7 +34,8 @@ impl Value {
                 let wholes = [0, 1, 100, 200, -3, 70_000, (1 << 24) + 1, 1 << 40, (1 << 53) + 1, -(1 << 40)];
                 loop {
                     let quarters = wholes[random.below(wholes.len())] * 4 + i128::from(random.below(4) == 0);
-                    let (value, mut bytes) = (Self::Quarters(quarters), Vec::new());
+                    let value = Self::Quarters(quarters);
+                    let mut bytes = Vec::new();
                     value.write(of, &mut bytes);
                     let read =
                         Reader(&Type::Plain(*plain)).deserialize(&mut postcard::Deserializer::from_bytes(&bytes));

@@ -25,7 +25,8 @@ fn every_commit_survives_a_crash_at_any_step_of_a_checkpoint() {
     let names: Vec<_> = (0..2 * FILES_PER_STEP).map(|key| format!("t/{key}")).collect();
     for seed in 0..4 {
         let folder = tempfile::tempdir().unwrap();
-        let (mut group, mut expected) = (GroupCommit::open(folder.path()).unwrap(), BTreeMap::new());
+        let mut group = GroupCommit::open(folder.path()).unwrap();
+        let mut expected = BTreeMap::new();
         for turn in 1..40 {
             let random = |what: &str, below: usize| (fnv1a(&format!("{what} {seed} {turn}.")) >> 20) as usize % below;
             let some: Vec<&str> =
@@ -60,7 +61,8 @@ fn every_commit_survives_a_crash_at_any_step_of_a_checkpoint() {
 #[test]
 fn a_file_that_cannot_be_written_keeps_only_its_own_state_in_the_journal() {
     let folder = tempfile::tempdir().unwrap();
-    let (mut group, blocked) = (GroupCommit::open(folder.path()).unwrap(), path_of(folder.path(), "a"));
+    let mut group = GroupCommit::open(folder.path()).unwrap();
+    let blocked = path_of(folder.path(), "a");
     fs::create_dir(&blocked).unwrap();
     save(&mut group, &["a", "b"], 1).unwrap();
     assert!(group.flush().unwrap_err().to_string().contains("a.state"));

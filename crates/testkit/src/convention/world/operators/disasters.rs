@@ -9,7 +9,8 @@ impl Operator<'_> {
     /// A replica that the status shows as caught up has every save.
     pub(super) fn recover(&mut self, host: usize) -> Result<bool, String> {
         self.world.until_agreed(2 * super::AGREEMENT_TIMEOUT)?;
-        let (status, name) = (self.until_caught_up()?, Value::from(self.world.machines[host].name()));
+        let status = self.until_caught_up()?;
+        let name = Value::from(self.world.machines[host].name());
         let lists = |hosts: &Value| hosts.as_array().is_some_and(|hosts| hosts.contains(&name));
         if !lists(&status["states"]["hosts"]) || !lists(&status["voters"]) && !lists(&status["stand_bys"]) {
             return Ok(false);

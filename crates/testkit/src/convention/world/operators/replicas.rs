@@ -36,7 +36,8 @@ impl ReplicaWatch {
         }
         for (host, machine) in machines.iter().enumerate() {
             machine.within(|handle| {
-                let (handle, arrived) = (handle.clone(), self.arrived.clone());
+                let handle = handle.clone();
+                let arrived = self.arrived.clone();
                 tokio::spawn(boxed(async move {
                     let asked =
                         handle.call(handle.me(), PeerRequest::Replica(ReplicaRequest::Report), Duration::from_secs(1));
