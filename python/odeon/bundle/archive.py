@@ -1,7 +1,6 @@
 """Writes the file of a bundle. The agent reads its first line."""
 
 import platform
-import shutil
 import stat
 import sys
 import zipfile
@@ -57,7 +56,7 @@ def _write_zip(entries: Mapping[str, Path], file: BinaryIO) -> None:
             info = zipfile.ZipInfo(name)
             info.compress_type = zipfile.ZIP_DEFLATED
             info.external_attr = (stat.S_IFREG | (0o755 if status.st_mode & stat.S_IXUSR else 0o644)) << 16
-            with path.open("rb") as source, archive.open(info, "w") as target:
-                shutil.copyfileobj(source, target)
+            # The default level takes three times as long, and saves only a tenth of the bytes.
+            archive.writestr(info, path.read_bytes(), compresslevel=1)
             if file.tell() > BYTES_MAX:
                 raise BundleError(f"the bundle is larger than {BYTES_MAX >> 20} MiB. {TOO_LARGE}")
