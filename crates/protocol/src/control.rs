@@ -1,7 +1,7 @@
 //! The control messages between a process (a worker or a client) and its agent.
 //!
-//! They are serialized with postcard as the bodies of `Control` and `Signal` frames. Variants and fields are identified by position, so new
-//! ones may only be appended. Golden vectors pin the encoding.
+//! They are serialized with postcard as the bodies of `Control` and `Signal` frames. Variants and fields are identified by position, so a
+//! change needs a new protocol version. Golden vectors pin the encoding.
 //!
 //! A process first sends [`ToAgent::Hello`]. The agent either replies with [`FromAgent::Welcome`], or replies with [`FromAgent::Refused`]
 //! and closes the link.

@@ -57,6 +57,13 @@ async fn say_hello(socket: &mut Socket, role: Role) {
     say(socket, &ToAgent::Hello(hello)).await;
 }
 
+/// Plays a worker without durable types through the review of its build.
+async fn describe(worker: &mut Socket) {
+    say(worker, &ToAgent::Movable { durable: Vec::new(), stateless: Vec::new() }).await;
+    hear(worker, |said| matches!(said, FromAgent::Describe { request: 0 })).await;
+    say(worker, &ToAgent::Described { request: 0, description: Default::default() }).await;
+}
+
 /// Reads until a message from the agent matches `wanted`.
 async fn hear(socket: &mut Socket, wanted: fn(&FromAgent) -> bool) {
     let heard = async {
@@ -205,6 +212,7 @@ async fn a_creation_can_wait_again_after_a_full_list_of_creations_has_found_a_ho
     }
     hear(&mut client, |said| matches!(said, FromAgent::Created { result: Err(_), .. })).await;
     let mut worker = connect_as(&agent, ProcessGreeting::Embedded, Role::Worker).await.unwrap();
+    describe(&mut worker).await;
     hear(&mut worker, |said| matches!(said, FromAgent::Start(_))).await;
     // Only the first of these has time to wait, so the second is refused before it.
     say(&mut client, &creation(1, "test.missing", 600_000)).await;
@@ -282,8 +290,8 @@ async fn with_worker() -> Played {
     let (mut worker, end) = processes.recv().await.unwrap();
     say_hello(&mut worker, Role::Worker).await;
     hear(&mut worker, |said| matches!(said, FromAgent::Welcome(_))).await;
-    say(&mut worker, &ToAgent::Movable { durable: Vec::new(), stateless: Vec::new() }).await;
-    assert!(agent.ready().await);
+    describe(&mut worker).await;
+    assert!(timeout(SOON, agent.ready()).await.expect("the agent to be ready"));
     Played { agent, worker, end, _dir: dir }
 }
 

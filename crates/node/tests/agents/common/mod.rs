@@ -478,6 +478,7 @@ fn take(state: &mut State, outbox: &Outbox, me: Direct, frame: Frame) {
                 }
             }
             FromAgent::List { request } => answer(&ToAgent::Listed { request, actors: Vec::new() }),
+            FromAgent::Describe { request } => answer(&ToAgent::Described { request, description: Default::default() }),
             FromAgent::ListMovable { request } => answer(&ToAgent::ListedMovable { request, actors: Vec::new() }),
             FromAgent::Query { request, .. } => answer(&ToAgent::QueryAnswer { request, json: "null".into() }),
             message @ (FromAgent::Created { request, .. }
