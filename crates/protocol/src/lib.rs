@@ -34,7 +34,7 @@
 //! | [`activity`], [`histogram`] | the figures that workers report about their handlers |
 //! | [`trace`] | traces of asks across processes |
 //! | [`api`] | the typed form of those requests, and their replies |
-//! | [`level`] | compatibility between agents of different builds |
+//! | [`appended`], [`migrate`] | reading the stored records of every release |
 
 pub mod access;
 pub mod activity;
