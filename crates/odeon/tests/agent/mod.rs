@@ -469,6 +469,7 @@ impl State {
                 self.say(from, &FromAgent::Leased { request, block });
             }
             ToAgent::Admin { request, json } => self.say(from, &FromAgent::Admin { request, result: Ok(json) }),
+            ToAgent::Seal { request } => self.say(from, &FromAgent::Sealed { request }),
             ToAgent::FindShape { fingerprint, .. } => self.say(from, &FromAgent::Shape { fingerprint, shape: None }),
             ToAgent::LoadState { request, name, .. } => self.load(from, request, &name),
             ToAgent::SaveState { request, save } => self.save(from, request, *save),
