@@ -18,6 +18,9 @@ for example in crates/examples/*; do
   # Cargo tells these builds from those of today's examples by the version.
   sed -i "s/^version.workspace = true/version = \"0.0.0-g$commit\"/" "$example/Cargo.toml"
 done
+# The crawler keeps its own version of reqwest, as a user's program would. Today's version needs other code.
+reqwest=$(git -C "$root" show "$commit:Cargo.toml" | grep '^reqwest = ')
+sed -i "s/^reqwest.workspace = true/$reqwest/" crates/examples/crawl/Cargo.toml
 # These are the upgrade steps from the changelog that the examples need.
 find crates/examples -name '*.rs' -exec sed -i -E -e '/^ *\/\//!s/worker!\[[^]]*\]/&.in_memory_if_alone()/g' \
   -e '/^ *\/\//!s/System::local\(\)/&.in_memory()/' {} +
