@@ -1,4 +1,4 @@
-//! Checks that the sample in `docs/doctor.md` matches the output of `odeon doctor`, and that its table explains every line.
+//! Checks that the sample in `docs/monitoring.md` matches the output of `odeon doctor`, and that its table explains every line.
 
 use super::page::{Page, words};
 use crate::{
@@ -25,7 +25,11 @@ fn marks<'a>(lines: &[Line<'a>]) -> Vec<(Option<&'a str>, &'a str)> {
 
 #[test]
 fn troubleshooting() {
-    let mut page = Page::open("docs/doctor.md");
+    let mut page = Page::open("docs/monitoring.md");
+    // The test `operations` runs these.
+    for start in ["odeon status", "odeon hosts", "odeon workers", "curl"] {
+        page.take(start);
+    }
     let line = page.take("odeon doctor");
     let mut convention = Convention::start(3, &["--worker", executable("probe").to_str().expect("UTF-8")]);
     convention.agents[2].kill();

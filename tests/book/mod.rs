@@ -256,7 +256,7 @@ fn two_machines(home: &Path, third_byte: u8, page: &mut Page) -> (Machine, Machi
 #[test]
 fn running_on_several_machines() {
     let home = home();
-    let mut page = Page::open("docs/machines.md");
+    let mut page = Page::open("docs/hosts.md");
     let (first, second) = two_machines(home.path(), 8, &mut page);
     let hosts = first.types(&page.take("odeon hosts"));
     assert!(hosts.contains("one") && hosts.contains("two"), "{hosts}");
@@ -292,6 +292,9 @@ fn the_readme() {
 fn disaster_recovery() {
     let home = home();
     let mut page = Page::open("docs/recovery.md");
+    let backup = page.take("odeon backup /backup/");
+    let restore = page.take("odeon restore /backup/");
+    let restored_agent = page.take("odeon agent --name h1 --data");
     let mut machine = Machine::on_its_own("127.0.5.1", home.path(), "h1");
     for (book, here) in [("/var/lib/odeon-new", "new"), ("/backup", "backup")] {
         machine.spelling.push((book.to_owned(), home.path().join(here).display().to_string()));
@@ -307,10 +310,10 @@ fn disaster_recovery() {
     );
     machine.runs_agent(&page.take("odeon agent --name h1"));
     assert!(machine.types(&page.take("odeon token create")).starts_with("odeon1-voter-"));
-    machine.types(&page.take("odeon backup /backup/"));
+    machine.types(&backup);
     assert!(machine.interrupts());
-    machine.types(&page.take("odeon restore /backup/"));
-    machine.runs_agent(&page.take("odeon agent --name h1 --data"));
+    machine.types(&restore);
+    machine.runs_agent(&restored_agent);
     page.end();
     assert_eq!(machine.types("odeon --agent /var/lib/odeon-new/agent.sock token list").lines().count(), 2);
 }
@@ -355,13 +358,13 @@ fn http_api() {
 #[test]
 fn operations() {
     let home = home();
-    let mut page = Page::open("docs/operating.md");
+    let mut page = Page::open("docs/monitoring.md");
     let convention = Convention::one(&[]);
     let token = home.path().join("token");
     let file = home.path().join("odeon.toml");
     // The same contents as after `odeon token create > FILE`.
     std::fs::write(&token, convention.agents[0].odeon(&["token", "create"]).out).expect("it can be written");
-    let mut settings = page.block("toml").to_owned();
+    let mut settings = Page::open("docs/hosts.md").block("toml").to_owned();
     for (book, here) in [
         ("10.0.0.1:7400", convention.agents[0].quic.clone()),
         ("/etc/odeon.token", token.display().to_string()),

@@ -5,7 +5,7 @@ use crate::harness::{Ran, wait_for, wait_within};
 use serde_json::json;
 use std::time::Duration;
 
-const PAGE: &str = include_str!("../../docs/doctor.md");
+const PAGE: &str = include_str!("../../docs/monitoring.md");
 const AN_HOUR: &str = r#"{"millis": 3600000}"#;
 
 impl Office {
