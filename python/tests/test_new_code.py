@@ -231,6 +231,32 @@ def test_an_actor_does_not_start_in_a_version_that_would_drop_its_value(tmp_path
         assert json.loads(cluster.run("state", "show", name).stdout)["home"] == {"city": "Rome", "street": "Via Appia"}
 
 
+def test_an_actor_does_not_start_in_a_version_that_would_merge_the_items_of_a_row(tmp_path):
+    def tag(key, *tags):
+        return balance_in(cluster.run("ask", f"notes.note/{key}", "Tag", json.dumps({"tags": tags})))
+
+    app = shutil.copy(TESTS / "tagged_rows.py", tmp_path)
+    with dev_cluster(hosts=2) as cluster, ThreadPoolExecutor(1) as pool:
+        cluster.odeon("deploy", "notes", app, "--", "set")
+        for key in ["repeated", "distinct"]:
+            assert tag(key, "a") == 1
+            cluster.odeon("move", f"notes.note/{key}", "h1")
+        pool.submit(cluster.run, "deploy", "notes", app, "--canary=h1", "--trial=10m", "--", "list")
+        until(lambda: tag("repeated", "a") == 2)
+        assert cluster.run("rollback", "notes").returncode == 6
+        for key in ["repeated", "distinct"]:
+            cluster.odeon("stop", f"notes.note/{key}")
+        until(lambda: all(name["state"] == "dormant" for name in cluster.odeon("names")))
+
+        moved = cluster.run("move", "notes.note/repeated", "h2")
+        assert moved.returncode != 0 and "row 0 of the table `rows`" in moved.stderr, moved
+        cluster.odeon("move", "notes.note/distinct", "h2")
+        assert tag("distinct", "b") == 2
+
+        cluster.odeon("deploy", "notes", app, "--", "list")
+        assert tag("repeated") == 2
+
+
 def test_a_failed_rollout_is_not_reverted_if_that_would_drop_a_stored_value():
     def home():
         return json.loads(host.odeon("state", "show", "probe.account/ann").stdout)["home"]

@@ -9,7 +9,7 @@ use odeon_protocol::{
     rollout::Severity,
     shape::{
         Plain, Route, SavedField, Shape, StateSchema,
-        details::{Findings, is_mark},
+        details::{Findings, SET, is_mark},
         pair, read_fields, split_args,
     },
     workflow::WorkflowRecord,
@@ -46,6 +46,13 @@ impl Details {
     fn has_marks(&self) -> bool {
         self.kinds.values().any(|kind| is_mark(kind))
     }
+}
+
+/// Returns whether a detailed shape can read different stored entries as one. That needs a set, or a map whose keys are parsed.
+pub(super) fn can_merge(detailed: &Shape) -> bool {
+    let mut kinds = BTreeMap::new();
+    list_kinds(detailed, "", &mut kinds);
+    kinds.iter().any(|(path, kind)| kind == SET || is_mark(kind) && path.contains("(key)"))
 }
 
 fn list_kinds(shape: &Shape, path: &str, kinds: &mut BTreeMap<String, String>) {

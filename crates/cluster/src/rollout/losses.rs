@@ -1,13 +1,20 @@
 //! Finds a value that one version would lose if it loaded a state and saved it again.
 
 use super::{
-    details::check_fields,
+    details::{can_merge, check_fields},
     plan::{first_route, is_top_level},
+    rows::RowReader,
     schema::WorkerSchema,
 };
-use odeon_protocol::shape::{
-    ChangeKind, Comparison, Fit, Misfit, SavedField, ShapeChange, ShapeField, StateSchema, read_fields,
+use crate::table::{KeyRange, Pages, StoredTable, TableError, TableWalk};
+use odeon_protocol::{
+    control::Refusal,
+    shape::{
+        ChangeKind, Comparison, Fit, Misfit, SavedField, Shape, ShapeChange, ShapeField, StateSchema,
+        details::Findings, read_fields,
+    },
 };
+use std::collections::BTreeMap;
 
 impl WorkerSchema {
     /// Describes a value of the state that this version would drop or change. A state that it cannot read loses nothing.
@@ -18,6 +25,47 @@ impl WorkerSchema {
         let saved: Vec<_> = fields.iter().map(SavedField::parsed).collect();
         let (_, found) = first_route(schema, &saved).ok()?;
         lost_value(schema, &fields, &saved, &found).or_else(|| check_fields(self, type_name, &fields)?.merged)
+    }
+
+    /// Describes a row of the state's tables in which this version would merge entries. A stored schema does not tell a set from a
+    /// list, so this reads every row of a table in which that can happen.
+    ///
+    /// # Errors
+    /// Fails if the store fails.
+    pub async fn loss_in_rows(&self, pages: &Pages, state: &[u8]) -> Result<Option<String>, Refusal> {
+        let saved = Vec::from_iter(read_fields(state).unwrap_or_default().iter().map(SavedField::parsed));
+        for table in &StoredTable::all(state).unwrap_or_default() {
+            let reader = RowReader::new(self, &pages.type_name, &saved, &table.name);
+            if let Some(detailed) = reader.and_then(|reader| reader.detailed).filter(can_merge)
+                && let Some(loss) = merged_row(pages, table, &detailed).await?
+            {
+                return Ok(Some(loss));
+            }
+        }
+        Ok(None)
+    }
+}
+
+async fn merged_row(pages: &Pages, table: &StoredTable, detailed: &Shape) -> Result<Option<String>, Refusal> {
+    let mut shapes = BTreeMap::new();
+    let mut walk = TableWalk::new(pages, table, KeyRange::default());
+    loop {
+        let rows = match walk.next_rows().await {
+            Ok(rows) if rows.is_empty() => return Ok(None),
+            Ok(rows) => rows,
+            // No version can read the rows of a lost page.
+            Err(TableError::Damaged(damage)) => walk.skip(&damage),
+            Err(error) => return Err(error.into()),
+        };
+        for (key, row) in rows {
+            let written = shapes.entry(row.shape.hash()).or_insert_with(|| Shape::read(row.shape.bytes()));
+            let Some(written) = written else { continue };
+            let mut findings = Findings::default();
+            findings.check("", written, detailed, &row.value);
+            if let Some(merged) = findings.merged {
+                return Ok(Some(format!("row {key} of the table `{}`: {merged}", table.current_name)));
+            }
+        }
     }
 }
 

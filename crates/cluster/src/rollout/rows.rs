@@ -27,7 +27,7 @@ pub(super) struct RowReader<'a> {
     worker: &'a WorkerSchema,
     shape: &'a Shape,
     /// The same with its marks, if it has any.
-    detailed: Option<Shape>,
+    pub(super) detailed: Option<Shape>,
 }
 
 impl<'a> RowReader<'a> {

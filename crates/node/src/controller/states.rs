@@ -21,6 +21,7 @@ use odeon_router::WorkerSave;
 use odeon_store::Import;
 use odeon_sys::task::boxed;
 use std::{sync::Arc, time::Duration};
+use tokio::runtime::Handle;
 
 const LOAD_POLL: Duration = Duration::from_millis(20);
 /// A process that has this many unread bytes gets no large state.
@@ -62,15 +63,11 @@ impl Controller {
         let events = self.events.clone();
         let awaits_review = self.processes.gate.is_undecided(process);
         let load = StateRequest::Load { name: name.clone(), epoch };
-        let reply = move |outcome| {
-            let state = match outcome {
-                Ok(StateOutcome::Loaded(state)) => state,
-                Ok(StateOutcome::Saved | StateOutcome::Read(_)) => None,
+        let hand_over = move |checked: Result<Option<StateBytes>, Refusal>| {
+            let state = match checked {
+                Ok(state) => state,
                 Err(why) => return loaded(Err(why)),
             };
-            if let Some(Err(why)) = state.as_ref().map(|state| check.check(&state.0)) {
-                return loaded(Err(why));
-            }
             let is_large = state.as_ref().is_some_and(|state| state.0.len() > LARGE_FRAME_BYTES);
             if is_large && (awaits_review || router.unread_bytes(process) > UNREAD_BYTES_MAX) {
                 return enqueue(&events, move |controller| controller.load_again(process, request, (name, epoch)));
@@ -81,6 +78,16 @@ impl Controller {
             }
             let then = Box::new(move |checked: Result<(), Refusal>| loaded(checked.map(|()| state)));
             enqueue(&events, move |controller| controller.after_review(process, (name, epoch), then));
+        };
+        // The store may reply on a thread of its own.
+        let runtime = Handle::current();
+        let reply = move |outcome| match (outcome, check) {
+            (Ok(StateOutcome::Loaded(Some(state))), LoadCheck::Needed(check)) => {
+                runtime.spawn(boxed(async move { hand_over(check.run(&state.0).await.map(|()| Some(state))) }));
+            }
+            (Ok(StateOutcome::Loaded(state)), _) => hand_over(Ok(state)),
+            (Ok(StateOutcome::Saved | StateOutcome::Read(_)), _) => hand_over(Ok(None)),
+            (Err(why), _) => hand_over(Err(why)),
         };
         self.parts.states.ask(load, Box::new(reply));
     }

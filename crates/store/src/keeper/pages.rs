@@ -14,9 +14,14 @@ impl StateKeeper {
     /// Returns the pages and the bytes of a stored state, if it has tables.
     pub fn pages_of<'a>(&self, save: &'a StateSave) -> Option<(Pages, &'a [u8])> {
         let state = save.state.as_ref().filter(|state| has_tables(&state.0))?;
+        Some((self.pages(save.name.clone(), save.type_name.clone()), &state.0))
+    }
+
+    /// Returns the pages of an actor.
+    pub fn pages(&self, owner: Arc<str>, type_name: Arc<str>) -> Pages {
         let keeper = self.clone();
         let send = Box::new(move |request| boxed(keeper.clone().answer_pages(request, None)));
-        Some((Pages { owner: save.name.clone(), type_name: save.type_name.clone(), send }, &state.0))
+        Pages { owner, type_name, send }
     }
 
     /// Answers a request. It reads the latest saves, or those of an open cut.

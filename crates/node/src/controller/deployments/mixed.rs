@@ -2,7 +2,7 @@
 
 use super::GATE_REQUEST;
 use crate::controller::Controller;
-use odeon_cluster::{HostView, rollout::WorkerSchema};
+use odeon_cluster::{HostView, rollout::WorkerSchema, table::Pages};
 use odeon_protocol::{
     NodeId, Reason, Serial, WorkerId,
     control::{FromAgent, Refusal},
@@ -22,13 +22,24 @@ pub(in crate::controller) enum Description {
 pub(in crate::controller) enum LoadCheck {
     NotNeeded,
     AwaitsSchema,
-    Against { schema: Arc<WorkerSchema>, type_name: Arc<str>, deployment: String },
+    Needed(LossCheck),
 }
 
-impl LoadCheck {
-    pub(in crate::controller) fn check(&self, state: &[u8]) -> Result<(), Refusal> {
-        let Self::Against { schema, type_name, deployment } = self else { return Ok(()) };
-        let Some(loss) = schema.loss_in(type_name, state) else { return Ok(()) };
+/// Checks one actor's state and rows against the schema of its worker.
+pub(in crate::controller) struct LossCheck {
+    schema: Arc<WorkerSchema>,
+    pages: Pages,
+    deployment: String,
+}
+
+impl LossCheck {
+    pub(in crate::controller) async fn run(&self, state: &[u8]) -> Result<(), Refusal> {
+        let Self { schema, pages, deployment } = self;
+        let loss = match schema.loss_in(&pages.type_name, state) {
+            Some(loss) => Some(loss),
+            None => schema.loss_in_rows(pages, state).await?,
+        };
+        let Some(loss) = loss else { return Ok(()) };
         let text = format!(
             "the version of {deployment} on this host would lose a value that another version has saved: {loss}. The actor \
              can start on hosts whose version keeps that value. See `odeon deployments {deployment}`"
@@ -59,11 +70,11 @@ impl Controller {
             return LoadCheck::NotNeeded;
         };
         match &worker.description {
-            Description::Known(schema) => LoadCheck::Against {
+            Description::Known(schema) => LoadCheck::Needed(LossCheck {
                 schema: schema.clone(),
-                type_name: record.type_name.clone(),
+                pages: self.parts.states.pages(name.into(), record.type_name.clone()),
                 deployment: launch.name.clone(),
-            },
+            }),
             Description::Requested => LoadCheck::AwaitsSchema,
             Description::Unknown => {
                 worker.description = Description::Requested;
