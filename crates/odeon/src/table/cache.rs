@@ -1,5 +1,6 @@
 //! The pages that a process has used recently. An entry is never wrong, because it is checked against the pointer that asks for it.
 
+use super::spare::SpareMemory;
 use odeon_cluster::table::{Key, Page, PagePointer, Row, Slot, TableId};
 use odeon_protocol::{limits::TABLE_CACHE_BYTES, state::StateBytes};
 use std::{collections::BTreeMap, mem, sync::Arc};
@@ -31,6 +32,7 @@ pub(super) struct PageCache {
     recent: BTreeMap<(TableId, u64), CachedPage>,
     recent_bytes: usize,
     older: BTreeMap<(TableId, u64), CachedPage>,
+    pub(super) spare: SpareMemory,
 }
 
 impl PageCache {
@@ -47,6 +49,7 @@ impl PageCache {
         for (index, (slot, bytes)) in pages.into_iter().enumerate() {
             let key = (table, slot.page);
             if index >= last_ones || self.recent.contains_key(&key) || self.older.contains_key(&key) {
+                let bytes = self.spare.move_bytes(bytes);
                 self.insert(table, slot, CachedPage { bytes, opened: None });
             }
         }
@@ -54,11 +57,19 @@ impl PageCache {
 
     pub(super) fn insert(&mut self, table: TableId, slot: Slot, page: CachedPage) {
         if self.recent_bytes + page.size() > TABLE_CACHE_BYTES / 2 {
-            self.older = mem::take(&mut self.recent);
+            let evicted = mem::replace(&mut self.older, mem::take(&mut self.recent));
+            evicted.into_values().for_each(|page| self.evict(page));
             self.recent_bytes = 0;
         }
         self.recent_bytes += page.size();
-        self.recent_bytes -= self.recent.insert((table, slot.page), page).map_or(0, |replaced| replaced.size());
+        if let Some(replaced) = self.recent.insert((table, slot.page), page) {
+            self.recent_bytes -= replaced.size();
+            self.evict(replaced);
+        }
+    }
+
+    fn evict(&mut self, CachedPage { bytes, opened }: CachedPage) {
+        self.spare.keep(bytes, opened.map(|(_, page)| page));
     }
 }
 
@@ -75,6 +86,25 @@ mod tests {
         assert_eq!(cache.get(table, Slot::first(0)).unwrap().bytes.0[..], [2]);
         assert!(cache.get(table, Slot::first(999)).is_some());
         assert_eq!(cache.recent.len(), 1 + NEW_PAGES_MAX);
+    }
+
+    #[test]
+    fn a_full_cache_reuses_its_memory() {
+        let mut cache = PageCache::default();
+        let table = TableId { epoch: 1, number: 1 };
+        let page_bytes = 1 << 20;
+        let capacity = TABLE_CACHE_BYTES / page_bytes;
+        let mut copied = 0;
+        for number in 0..4 * capacity as u8 {
+            let slot = Slot::first(number.into());
+            let written = StateBytes::from(vec![number; page_bytes]);
+            let address = written.0.as_ptr();
+            cache.insert_written(table, vec![(slot, written)]);
+            let cached = cache.get(table, slot).unwrap().bytes.0;
+            assert_eq!((cached.len(), cached[0], cached[page_bytes - 1]), (page_bytes, number, number));
+            copied += usize::from(cached.as_ptr() != address);
+        }
+        assert!(copied >= 3 * capacity, "only {copied} pages have taken the place of an evicted one");
     }
 
     #[test]

@@ -15,6 +15,7 @@ mod key;
 mod pages;
 mod raw;
 mod rows;
+mod spare;
 mod walk;
 
 pub(crate) use actor::ActorTables;

@@ -42,9 +42,17 @@ impl TableResources {
     }
 
     fn open(&self, table: TableId, pointer: &PagePointer, bytes: StateBytes) -> OpenedPage {
-        let page = Arc::new(Page::open(table, pointer, Some(&bytes))?);
-        self.cache.lock().insert(table, pointer.slot, CachedPage { bytes, opened: Some((*pointer, page.clone())) });
+        let mut page = Page::open(table, pointer, Some(&bytes))?;
+        let mut cache = self.cache.lock();
+        cache.spare.move_rows(&mut page);
+        let page = Arc::new(page);
+        cache.insert(table, pointer.slot, CachedPage { bytes, opened: Some((*pointer, page.clone())) });
         Ok(page)
+    }
+
+    fn open_fetched(&self, table: TableId, pointer: &PagePointer, bytes: Option<StateBytes>) -> OpenedPage {
+        let bytes = self.cache.lock().spare.move_bytes(bytes.ok_or(Unreadable::Missing)?);
+        self.open(table, pointer, bytes)
     }
 }
 
@@ -101,8 +109,7 @@ impl PageSource for ActorPages {
         let (indexes, missing): (Vec<_>, Vec<PagePointer>) =
             pointers.iter().enumerate().filter(|(index, _)| pages[*index].is_err()).unzip();
         for (stored, index) in store.fetch(table, &missing).await?.into_iter().zip(indexes) {
-            pages[index] =
-                stored.ok_or(Unreadable::Missing).and_then(|bytes| shared.open(table, &pointers[index], bytes));
+            pages[index] = shared.open_fetched(table, &pointers[index], stored);
         }
         Ok(pages)
     }
