@@ -136,6 +136,21 @@ def test_the_programs_run_under_an_agent(tmp_path):
         assert python(tmp_path, "client.py", ODEON_AGENT=cluster.socket) == "3\n"
 
 
+def test_the_first_actor_keeps_its_count_in_its_second_version(tmp_path):
+    versions = files_of(ROOT / "docs/start.md")
+    program = tmp_path / "counter.py"
+    visits = "counter.counter/visits"
+    with dev_cluster() as cluster:
+        program.write_text(versions["example.py"])
+        cluster.odeon("deploy", "counter", program)
+        assert cluster.odeon("ask", visits, "Add", '{"by": 3}') is None
+        program.write_text(versions["counter.py"])
+        cluster.odeon("deploy", "counter", program)
+        cluster.odeon("ask", visits, "Add", '{"by": 4}')
+        assert cluster.odeon("ask", visits, "Count") == 7
+        assert cluster.odeon("ask", visits, "Largest") == 4
+
+
 def test_the_web_service_runs_standalone(tmp_path):
     port = free_port()
     code = files_of(ROOT / "docs/web.md")["blog.py"]

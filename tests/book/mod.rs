@@ -9,7 +9,7 @@ mod tutorial;
 
 use crate::harness::{Convention, executable, free_address, wait_for};
 use page::{Page, curl, words};
-use serde_json::{Value, json};
+use serde_json::json;
 use std::{
     fs::File,
     os::unix::net::UnixDatagram,
@@ -159,46 +159,17 @@ impl Drop for Machine {
     }
 }
 
-fn parsed(out: &str) -> Value {
-    serde_json::from_str(out).unwrap_or_else(|error| panic!("{error}: {out}"))
-}
-
 fn home() -> TempDir {
     tempfile::tempdir().expect("a temporary directory")
 }
 
 #[test]
-fn getting_started_with_dev() {
-    let home = home();
-    let mut page = Page::open("docs/getting-started.md");
-    // `.ci/run` has a step for the demo, and the programs are already built.
-    page.take("cargo run -- demo");
-    page.take("cargo build --bins");
-    let mut machine = Machine::new("127.0.0.1", home.path());
-    machine.spelling[0].0 = "target/debug".to_owned();
-    machine.runs_dev(&page.take("target/debug/odeon dev"));
-    page.take("alias odeon=target/debug/odeon");
-    machine.types(&page.take("odeon --host h1 create"));
-    machine.types(&page.take("odeon --host h2 tell"));
-    let got = wait_for("the counter to have counted", || {
-        let got = parsed(&machine.types("odeon --host h3 ask c1 Get"));
-        (got["value"] == 5).then_some(got)
-    });
-    assert_eq!(page.take("odeon --host h3 ask"), "odeon --host h3 ask c1 Get");
-    let others = parsed(&machine.types("odeon --host h2 ask c1 Get"));
-    assert_eq!((&got["pid"], &got["host"]), (&others["pid"], &others["host"]));
-    let hosts = machine.types(&page.take("odeon --host h1 hosts"));
-    assert!(["h1", "h2", "h3"].iter().all(|name| hosts.contains(name)), "{hosts}");
-    assert!(machine.interrupts(), "Ctrl-C ends it well");
-}
-
-#[test]
 fn getting_started_one_agent_at_a_time() {
     let home = home();
-    let mut page = Page::open("docs/getting-started.md");
-    (0..8).for_each(|_| drop(page.take("")));
+    let mut page = Page::open("docs/start.md");
+    // The module `tutorial` follows these lines.
+    (0..23).for_each(|_| drop(page.take("")));
     let mut machine = Machine::new("127.0.9.1", home.path());
-    machine.spelling[0].0 = "target/debug".to_owned();
     for host in 1..=3 {
         let ip = format!("127.0.9.{host}");
         let book = format!("127.0.0.{host}");
@@ -226,12 +197,12 @@ fn getting_started_one_agent_at_a_time() {
     });
     page.end();
 
-    // "Start it again with the same directory and it rejoins by itself, with neither `--bootstrap` nor `--join`."
+    // "After a restart it rejoins automatically, and needs neither `--bootstrap` nor `--join`."
     let mut child = machine.running.remove(1);
     child.kill().and_then(|()| child.wait()).expect("h2 ran");
     let (_, addresses) = second.split_once("--join 127.0.0.1:7400 ").expect("h2 joined");
     machine.runs_agent(&format!("odeon agent --name h2 {addresses}"));
-    machine.types("odeon --agent /tmp/h2/agent.sock create probe.counter --name again");
+    machine.types("odeon --agent /tmp/h2/agent.sock token create");
 }
 
 /// Starts a cluster of two machines that run the counter.

@@ -1,4 +1,4 @@
-//! Follows `docs/tutorial.md`.
+//! Follows `docs/start.md`.
 //!
 //! `cargo build` and `cargo test` would compile Odeon and its dependencies again, so these tests call `rustc` with the libraries that are
 //! already built. `.ci/long new-crate` uses Cargo.
@@ -70,8 +70,12 @@ fn check(machine: &Machine, line: &str) {
 #[test]
 fn a_durable_actor_survives_a_killed_host_and_a_second_version() {
     let home = home();
-    let mut page = Page::open("docs/tutorial.md");
+    let mut page = Page::open("docs/start.md");
     let [first, second] = &page.blocks("rust")[..] else { panic!("the page has two versions") };
+    // `tests/packages.sh` and `python/tests/wheel.sh` install Odeon.
+    page.take("cargo install");
+    page.take("python3 -m venv");
+    page.take("pip install");
     let mut machine = Machine::new("127.0.0.1", home.path());
     machine.types(&page.take("odeon new counter"));
     machine.directory.push(page.take("cd counter").trim_start_matches("cd "));
@@ -114,7 +118,8 @@ fn a_durable_actor_survives_a_killed_host_and_a_second_version() {
     machine.types(&deploy);
     machine.types(&page.take("odeon --host h2 ask"));
     (0..2).for_each(|_| check(&machine, &page.take("odeon --host h3 ask")));
-    page.end();
+    // `getting_started_one_agent_at_a_time` follows the rest of the page.
+    page.take("odeon agent --name h1 --bootstrap");
     kill_and_restart_every_host(&machine);
     assert!(machine.interrupts(), "Ctrl-C stops it");
     only_fresh_discards_the_states(&mut machine);
