@@ -248,15 +248,18 @@ fn running_on_several_machines() {
 fn the_readme() {
     let home = home();
     let mut page = Page::open("README.md");
-    // `tests/packages.sh` installs it and runs the demo.
-    page.take("cargo install --locked --git ADDRESS odeon-cli");
-    page.take("odeon demo");
     page.take("cargo run -- demo");
     page.take("cargo test --workspace");
-    let (first, second) = two_machines(home.path(), 7, &mut page);
-    first.types(&page.take("odeon create counter.counter"));
-    assert_eq!(second.types(&page.take("odeon ask visits Count")).trim(), "0");
+    // `tests/packages.sh` and `python/tests/wheel.sh` install Odeon.
+    page.take("cargo install --locked --git ADDRESS odeon-cli");
+    page.take("pip install");
+    let mut machine = Machine::new("127.0.0.1", home.path());
+    machine.spelling = vec![("target/debug".to_owned(), counter().display().to_string())];
+    machine.runs_dev(&page.take("odeon dev"));
+    machine.types(&page.take("odeon --host h1 deploy counter"));
+    assert_eq!(machine.types(&page.take("odeon --host h2 ask")).trim(), "0");
     page.end();
+    assert!(machine.interrupts(), "Ctrl-C stops it");
 }
 
 #[test]
