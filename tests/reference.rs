@@ -205,13 +205,13 @@ fn variants_with_names(function: &str) -> Names {
 #[test]
 fn every_reason_is_documented() {
     let reasons = variants_with_names(body(&source("crates/protocol/src/reason.rs"), "fn word("));
-    assert_documented("reasons in errors.md", &reasons, &pairs(&read("docs/errors.md"), "Reasons"), 20);
+    assert_documented("reasons in http.md", &reasons, &pairs(&read("docs/http.md"), "Reasons"), 20);
 }
 
 #[test]
 fn every_error_variant_is_documented() {
     let variants = variants_with_names(body(&source("crates/odeon/src/error.rs"), "fn words("));
-    assert_documented("variants in errors.md", &variants, &pairs(&read("docs/errors.md"), "Rust errors"), 20);
+    assert_documented("variants in http.md", &variants, &pairs(&read("docs/http.md"), "Rust errors"), 20);
 }
 
 #[test]
@@ -224,9 +224,9 @@ fn every_http_error_kind_is_documented() {
             kinds.extend(rest.strip_prefix('"').map(|kind| identifier(kind).to_owned()));
         }
     }
-    let page = read("docs/errors.md");
+    let page = read("docs/http.md");
     let listed = &column(&page, "Reasons", 2) | &column(&page, "HTTP request errors", 0);
-    assert_documented("HTTP kinds in errors.md", &kinds, &listed, 25);
+    assert_documented("HTTP kinds in http.md", &kinds, &listed, 25);
 }
 
 /// Returns the strings that are patterns of match arms, such as `a` and `b` in `"a" | "b" => ..`.
