@@ -60,7 +60,7 @@ impl AgentClient {
         parse_reply(self.send(request.into_command()).await?)
     }
 
-    /// Sends a request whose reply is only printed. The JSON includes the fields that this release does not know.
+    /// Sends a request whose reply is only printed.
     pub(crate) fn call_json(&self, request: impl Request) -> impl Future<Output = Result<Value, CommandFailure>> {
         self.send(request.into_command())
     }
@@ -263,7 +263,7 @@ fn serialize(command: &OperatorCommand) -> Result<String, CommandFailure> {
 }
 
 /// Converts a reply to its type.
-fn parse_reply<T: DeserializeOwned>(reply: Value) -> Result<T, CommandFailure> {
+pub(crate) fn parse_reply<T: DeserializeOwned>(reply: Value) -> Result<T, CommandFailure> {
     serde_json::from_value(reply).map_err(|error| {
         CommandFailure::failed(format!(
             "cannot parse the agent's reply: {error}. Use the same Odeon version as the agent"

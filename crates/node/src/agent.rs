@@ -26,7 +26,6 @@ use odeon_store::{StateKeeper, StoreError};
 use odeon_sys::task::boxed;
 use odeon_transport::socket::Socket;
 use parking_lot::Mutex;
-use serde_json::json;
 use std::{
     future::pending,
     io,
@@ -458,7 +457,7 @@ async fn finish(
     states.stop().await;
     if let Some(reply) = how.leaves {
         let pinned = convention.directory(|directory| directory.pinned_to(convention.name()));
-        reply(leave(&convention).await.map(|()| json!(LeaveReply { left: convention.name().to_owned(), pinned })));
+        reply(leave(&convention).await.map(|()| LeaveReply { left: convention.name().to_owned(), pinned }));
     }
     convention.stop().await;
     // It may be gone already.

@@ -30,7 +30,6 @@ mod end;
 #[cfg(feature = "simulation")]
 #[doc(hidden)]
 pub mod fuzz;
-mod host_query;
 mod http;
 mod inner_client;
 mod links;

@@ -5,22 +5,17 @@
 //!
 //! A stop without a move cannot be called off halfway. Instead, its actors reply only after their saves from the check onwards.
 
-use crate::{
-    host_query::{HostQuery, PlannedStop, StopScope},
-    observe::host::LocalWorkers,
-};
+use crate::observe::host::LocalWorkers;
 use odeon_cluster::{HostView, Liveness};
 use odeon_convention::ConventionHandle;
 use odeon_protocol::{
-    Address, NodeId, Reason, Serial, WorkerId,
+    NodeId, Reason, Serial, WorkerId,
     activity::{Discard, WorkerQuery},
     control::Refusal,
-    operator::OperatorCommand as Command,
-    peer::HostOrder,
+    order::{self, PlannedStop, StopScope},
     state::UnsavedStates,
 };
 use odeon_sys::task::boxed;
-use serde_json::json;
 use std::{collections::BTreeMap, time::Duration};
 use tokio::time::timeout;
 
@@ -29,80 +24,51 @@ const HOST_WAIT: Duration = Duration::from_secs(2);
 /// A refusal has at most this many causes.
 const CAUSES_SHOWN: usize = 5;
 
-impl PlannedStop {
-    /// Returns what a command on the host `here` stops. A rollout is checked later, once it is known to change something.
-    pub(crate) fn of(command: &Command, here: &str) -> Option<Self> {
-        let (scope, discards_unsaved) = match command {
-            Command::Stop { target, forget: false, discard_unsaved }
-            | Command::Move { target, discard_unsaved, .. } => match target.parse().ok()? {
-                Address::Named { name, .. } => (StopScope::Actor(name), *discard_unsaved),
-                Address::Direct(place) => (StopScope::Instance(place), *discard_unsaved),
-                _ => return None,
-            },
-            Command::StopWorker { id, discard_unsaved } | Command::RestartWorker { id, discard_unsaved } => {
-                (StopScope::Worker(id.clone()), *discard_unsaved)
-            }
-            Command::Drain { host, dry_run: false, force, discard_unsaved, .. }
-            | Command::Evict { host, force, discard_unsaved } => {
-                (StopScope::Host(host.clone()), force | discard_unsaved)
-            }
-            Command::Leave { force, discard_unsaved } => (StopScope::Host(here.to_owned()), force | discard_unsaved),
-            Command::Undeploy { name, discard_unsaved } => {
-                (StopScope::Deployment(name.clone(), None), *discard_unsaved)
-            }
-            _ => return None,
-        };
-        let is_final = !matches!(scope, StopScope::Host(_)) && !matches!(command, Command::Move { .. });
-        Some(Self { scope, discards_unsaved, is_final, grace_ms: None })
+/// Refuses if an actor would lose changes, unless the operator has accepted that. Returns the accepted losses.
+pub(crate) async fn check(stop: PlannedStop, convention: ConventionHandle) -> Result<Vec<String>, Refusal> {
+    let found = causes(&stop, convention.clone()).await;
+    if found.is_empty() || stop.discards_unsaved {
+        return Ok(found);
     }
-
-    /// Refuses if an actor would lose changes, unless the operator has accepted that. Returns the accepted losses.
-    pub(crate) async fn check(self, convention: ConventionHandle) -> Result<Vec<String>, Refusal> {
-        let causes = self.causes(convention.clone()).await;
-        if causes.is_empty() || self.discards_unsaved {
-            return Ok(causes);
-        }
-        if self.is_final {
-            // This tells the actors that they keep running.
-            Self { is_final: false, ..self }.causes(convention).await;
-        }
-        Err(Refusal::new(Reason::NoHost, format!("nothing was stopped, because {}. {REMEDY}", causes.join(". Also, "))))
+    if stop.is_final {
+        // This tells the actors that they keep running.
+        causes(&PlannedStop { is_final: false, ..stop }, convention).await;
     }
+    Err(Refusal::new(Reason::NoHost, format!("nothing was stopped, because {}. {REMEDY}", found.join(". Also, "))))
+}
 
-    /// Asks the hosts, and describes the actors that cannot be saved.
-    pub(crate) async fn causes(&self, convention: ConventionHandle) -> Vec<String> {
-        let mut hosts = convention.hosts();
-        hosts.retain(|host| {
-            (host.liveness != Liveness::Down || host.node == convention.me()) && self.affects(&convention, host.node)
-        });
-        let ask = |HostView { name, node, .. }| {
-            (name, tokio::spawn(boxed(timeout(HOST_WAIT, self.clone().ask(convention.clone(), node)))))
-        };
-        let mut causes = Vec::new();
-        for (host, answer) in hosts.into_iter().map(ask).collect::<Vec<_>>() {
-            if let Ok(Ok(Some(unsaved))) = answer.await {
-                causes.extend(unsaved.iter().map(|of| format!("on {host}, {}", describe(of))));
-            }
-        }
-        causes.truncate(CAUSES_SHOWN);
-        causes
-    }
-
-    fn affects(&self, convention: &ConventionHandle, node: NodeId) -> bool {
-        match &self.scope {
-            StopScope::Actor(name) => {
-                convention.directory(|directory| directory.name(name)?.holder).is_some_and(|holder| holder.node == node)
-            }
-            StopScope::Instance(place) => place.node == node,
-            StopScope::Worker(_) => node == convention.me(),
-            StopScope::Host(host) => convention.host_named(host).is_ok_and(|named| named == node),
-            StopScope::Deployment(..) => true,
+/// Asks the hosts, and describes the actors that cannot be saved.
+pub(crate) async fn causes(stop: &PlannedStop, convention: ConventionHandle) -> Vec<String> {
+    let mut hosts = convention.hosts();
+    hosts.retain(|host| {
+        (host.liveness != Liveness::Down || host.node == convention.me())
+            && affects(&stop.scope, &convention, host.node)
+    });
+    let ask = |HostView { name, node, .. }| {
+        let convention = convention.clone();
+        let order = order::CheckStop(stop.clone());
+        let answer = async move { convention.order(node, order).await.ok() };
+        (name, tokio::spawn(boxed(timeout(HOST_WAIT, answer))))
+    };
+    let mut causes = Vec::new();
+    for (host, answer) in hosts.into_iter().map(ask).collect::<Vec<_>>() {
+        if let Ok(Ok(Some(unsaved))) = answer.await {
+            causes.extend(unsaved.iter().map(|of| format!("on {host}, {}", describe(of))));
         }
     }
+    causes.truncate(CAUSES_SHOWN);
+    causes
+}
 
-    async fn ask(self, convention: ConventionHandle, node: NodeId) -> Option<Vec<UnsavedStates>> {
-        let query = HostOrder::Query(json!(HostQuery::Stop(self.clone())).to_string());
-        serde_json::from_value(convention.order(node, query).await.ok()?).ok()
+fn affects(scope: &StopScope, convention: &ConventionHandle, node: NodeId) -> bool {
+    match scope {
+        StopScope::Actor(name) => {
+            convention.directory(|directory| directory.name(name)?.holder).is_some_and(|holder| holder.node == node)
+        }
+        StopScope::Instance(place) => place.node == node,
+        StopScope::Worker(_) => node == convention.me(),
+        StopScope::Host(host) => convention.host_named(host).is_ok_and(|named| named == node),
+        StopScope::Deployment(..) => true,
     }
 }
 

@@ -1,6 +1,6 @@
-//! The rights of remote clients. `docs/remote.md` has the same table for users.
+//! The rights of remote clients. `docs/access.md` has the same table for users.
 
-use crate::{control::ToAgent, operator::OperatorCommand};
+use crate::control::ToAgent;
 
 /// Ends the text of every refusal for lack of rights. The command line recognizes it, and exits with code 6.
 pub const NOT_PERMITTED: &str = "is not permitted";
@@ -19,46 +19,7 @@ pub enum Access {
 }
 
 impl Access {
-    /// Returns the access that an operator command needs.
-    #[must_use]
-    pub const fn for_command(command: &OperatorCommand) -> Self {
-        use OperatorCommand as Command;
-        match command {
-            Command::Status | Command::Health | Command::Stats | Command::Capabilities | Command::Progress => {
-                Self::Client
-            }
-            Command::Hosts | Command::Names | Command::Actors | Command::Troupes | Command::List { .. } => Self::Client,
-            Command::Types | Command::DescribeTypes { .. } | Command::StoredName { .. } => Self::Client,
-            Command::Keys { .. }
-            | Command::Reminders { .. }
-            | Command::Tasks { .. }
-            | Command::TroupeMembers { .. } => Self::Client,
-            Command::Inspect { .. } | Command::DeadLetters | Command::Deliveries { .. } => Self::Client,
-            Command::Stop { .. } | Command::Kill { .. } | Command::Delete { .. } | Command::Intervene { .. } => {
-                Self::Client
-            }
-            // Deployments, workers and logs can reveal secrets in arguments and environment variables.
-            Command::Deployments | Command::History { .. } | Command::Workers | Command::Logs(_) => Self::Admin,
-            Command::Upload { .. } | Command::Deploy(_) | Command::RollbackTo { .. } | Command::Undeploy { .. } => {
-                Self::Admin
-            }
-            Command::StopWorker { .. } | Command::RestartWorker { .. } | Command::Events(_) => Self::Admin,
-            Command::CreateToken { .. } | Command::Tokens | Command::RevokeToken { .. } => Self::Admin,
-            Command::Drain { .. } | Command::Undrain { .. } | Command::Evict { .. } => Self::Admin,
-            Command::Move { .. } | Command::Rebalance { .. } | Command::ChangeCapabilities { .. } => Self::Admin,
-            Command::Links | Command::CloseLink { .. } | Command::LogLevel { .. } => Self::Admin,
-            Command::States { .. } | Command::ShowState { .. } | Command::ImportState(_) => Self::Admin,
-            Command::Rows { .. } | Command::Pages { .. } | Command::OpenCut | Command::CloseCut { .. } => Self::Admin,
-            Command::CheckImport(_) => Self::Admin,
-            Command::BeginImport(_) | Command::EndImport | Command::AdoptStore { .. } => Self::Admin,
-            // A backup has the cluster's private key.
-            Command::StreamBackup { .. } | Command::ReadBackup { .. } => Self::Backup,
-            // These refer to the files or the machine of the caller.
-            Command::Run { .. } | Command::Backup { .. } | Command::Leave { .. } | Command::Doctor => Self::Local,
-        }
-    }
-
-    /// Returns the access that a control message needs. An operator command is also checked by itself.
+    /// Returns the access that a control message needs. An operator request also declares its own.
     #[must_use]
     pub const fn for_message(message: &ToAgent) -> Self {
         use ToAgent as To;

@@ -20,7 +20,7 @@
 //! | [`dead_letter`] | reports of returned or lost messages |
 //! | [`directory`] | the data that the voters replicate: members, names and tokens |
 //! | [`host`] | host descriptions for processes that watch hosts |
-//! | [`peer`] | messages between agents |
+//! | [`peer`], [`order`] | messages between agents |
 //! | [`state`] | the persisted states of named actors |
 //! | [`table`] | the stored form of tables: keys, pages and roots |
 //! | [`workflow`] | the reminders, deliveries and idempotency keys that are saved with a state |
@@ -33,7 +33,7 @@
 //! | [`operator`] | operator requests to an agent |
 //! | [`activity`], [`histogram`] | the figures that workers report about their handlers |
 //! | [`trace`] | traces of asks across processes |
-//! | [`api`] | the typed form of those requests, and their replies |
+//! | [`api`] | the declarations of those requests, and their replies |
 //! | [`appended`], [`migrate`] | reading the stored records of every release |
 
 pub mod access;
@@ -51,6 +51,7 @@ pub mod counts;
 #[doc(hidden)]
 pub mod damage;
 pub mod dead_letter;
+mod declare;
 pub mod deployment;
 pub mod directory;
 pub mod duration;
@@ -70,6 +71,7 @@ pub mod limits;
 pub mod migrate;
 pub mod nesting;
 pub mod operator;
+pub mod order;
 pub mod peer;
 #[doc(hidden)]
 pub mod planted;

@@ -9,6 +9,7 @@ use crate::{
     deployment::BuildId,
     directory::{Answer, Command, Declaration, NameRecord},
     id::{Boot, NodeId, WorkerId},
+    order::{HostOrder, HostReport},
     reason::ExitCause,
     replica::{ReplicaReply, ReplicaRequest},
     state::{StateAnswers, StateBytes, StateRecord, StateRequest},
@@ -80,13 +81,6 @@ pub enum PeerRequest {
     Renew(Renewal),
     /// A digest of the capability maps. Answered by [`PeerReply::Facts`]. `odeon-cluster` serializes both.
     Facts(Vec<u8>),
-    /// Stop a worker process, or restart it.
-    Worker {
-        /// The worker.
-        worker: WorkerId,
-        /// Whether it is started again.
-        restart: bool,
-    },
     /// The members of a troupe that the asked host manages. Answered by [`PeerReply::Troupe`].
     Troupe {
         /// The troupe.
@@ -123,8 +117,8 @@ pub enum PeerRequest {
     },
     /// The shape that has this fingerprint. Answered by [`PeerReply::Shape`].
     Shape(u64),
-    /// An operator's command for the asked host. Answered by [`PeerReply::Report`].
-    Order(HostOrder),
+    /// An order to the controller of the asked host. Answered by [`PeerReply::Report`].
+    Order(Box<HostOrder>),
     /// Some bytes of an executable, from that offset. Answered by [`PeerReply::Build`].
     Build(BuildId, u64),
     /// A request to the host's replica of the state store. Answered by [`PeerReply::Replica`].
@@ -136,7 +130,7 @@ pub enum PeerRequest {
 }
 
 /// The answer to a [`PeerRequest`].
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[non_exhaustive]
 pub enum PeerReply {
     /// The request succeeded.
@@ -182,52 +176,14 @@ pub enum PeerReply {
     StatePage(Option<Vec<(Arc<str>, StateRecord)>>),
     /// The shape, if the asked agent knows it.
     Shape(Option<Vec<u8>>),
-    /// JSON for an operator.
-    Report(String),
+    /// The report of an order.
+    Report(Box<HostReport>),
     /// A part of an executable, or `None` if the host does not have it.
     Build(Option<StateBytes>),
     /// A replica's answer.
     Replica(ReplicaReply),
     /// The name has no record, but the cluster has archived actors, so the state store may know it.
     NameMayBeArchived,
-}
-
-/// An operator's command for a host, which any other host can forward.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum HostOrder {
-    /// Accept no new actors, and move the existing ones away.
-    Drain {
-        /// Milliseconds after which actors are ended.
-        within_ms: u32,
-    },
-    /// Only report what a drain would do, or its progress.
-    DrainReport,
-    /// Accept actors again.
-    Undrain,
-    /// Move a name that the host holds.
-    Move {
-        /// The whole global name.
-        name: Arc<str>,
-        /// Its next host.
-        to: NodeId,
-    },
-    /// Report the progress of each deployment on the host.
-    DeploymentReport,
-    /// List how the current version of this deployment has failed there.
-    Failures(String),
-    /// List the serials of the deactivated actors.
-    ListDeactivated,
-    /// Release this name if its actor is deactivated, and answer afterwards.
-    ReleaseDeactivated(Arc<str>),
-    /// Report which actors the host would move to even out the cluster.
-    Rebalance {
-        /// Whether to begin these moves, even if the host does not rebalance automatically.
-        begins: bool,
-    },
-    /// Answer a part of an operator's question, which is given as JSON.
-    Query(String),
-    /// Record these events `changes_lost`, each with its subject and its detail, because their host is stopping.
-    RecordLosses(Vec<(String, String)>),
 }
 
 /// A name to be started on the asked host.
@@ -272,23 +228,4 @@ pub enum Renewed {
     BootOver,
     /// The agent is not a member, or was evicted.
     NotMember,
-}
-
-/// One entry in a list of worker processes.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct WorkerInfo {
-    /// Its id.
-    pub worker: WorkerId,
-    /// The executable's name.
-    pub name: String,
-    /// Its process id.
-    pub pid: u32,
-    /// The number of its running actors.
-    pub actors: u64,
-    /// The types that it runs.
-    pub types: Vec<String>,
-    /// Its listening sockets: name and address.
-    pub listeners: Vec<(String, String)>,
-    /// How often it was started.
-    pub starts: u32,
 }

@@ -12,8 +12,7 @@ use super::{
     window::{WINDOW, WorkWindow},
 };
 use crate::placement::mix;
-use odeon_protocol::{NodeId, Serial, Time, WorkerId, activity::Work, erase::CollectTree};
-use serde::{Deserialize, Serialize};
+use odeon_protocol::{NodeId, Serial, Time, WorkerId, activity::Work, erase::CollectTree, order::WorkOffer};
 use std::{
     cmp::Reverse,
     collections::{BTreeMap, BTreeSet},
@@ -54,18 +53,6 @@ pub struct LoadSurvey {
     pub kinds: Vec<Vec<HostShare>>,
     /// This host's hot actors.
     pub actors: Vec<HotActor>,
-}
-
-/// The actors that one host offers to another. It travels as JSON.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(default)]
-pub struct WorkOffer {
-    /// Their global names.
-    pub names: Vec<Arc<str>>,
-    /// Their work together.
-    pub work: u64,
-    /// The work that the target has reported, on which the plan is based.
-    pub seen: u64,
 }
 
 /// The planned moves to one host.

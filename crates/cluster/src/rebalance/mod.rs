@@ -18,7 +18,7 @@ mod tests;
 mod window;
 
 pub use exclusion::Exclusion;
-pub use load::{HotActor, LoadBalancer, LoadMoves, LoadObstacle, LoadPlan, LoadSurvey, WorkOffer};
+pub use load::{HotActor, LoadBalancer, LoadMoves, LoadObstacle, LoadPlan, LoadSurvey};
 pub use shares::HostShare;
 
 use crate::HostView;

@@ -32,15 +32,7 @@ pub(crate) async fn drain(
     as_json: bool,
 ) -> CommandOutcome {
     let timeout_ms = timeout.map(|timeout| u32::try_from(timeout.as_millis()).unwrap_or(u32::MAX));
-    let ask = |dry_run| {
-        client.call(request::Drain {
-            host: host.to_owned(),
-            timeout_ms,
-            dry_run,
-            force: discard_unsaved,
-            discard_unsaved,
-        })
-    };
+    let ask = |dry_run| client.call(request::Drain { host: host.to_owned(), timeout_ms, dry_run, discard_unsaved });
     let plan = ask(true).await?;
     let Some(timeout) = timeout else {
         print_done(&plan, as_json, &describe_plan(host, &plan));

@@ -15,8 +15,6 @@ use odeon_protocol::{
     peer::{PeerReply, PeerRequest},
 };
 use odeon_sys::{queue::Queue, task::boxed};
-use serde::Serialize;
-use serde_json::{Value, json};
 use std::{pin::Pin, sync::Arc, time::Duration};
 use tokio::time::sleep;
 
@@ -48,9 +46,9 @@ fn spawn_timer(events: &Arc<Events>, wait: Duration, then: Continuation) {
     spawn(events, Box::pin(work));
 }
 
-fn spawn_answer(events: &Arc<Events>, reply: AdminReply, command: Work<Result<Value, Refusal>>) {
+fn spawn_answer<T: Send + 'static>(events: &Arc<Events>, reply: AdminReply<T>, work: Work<Result<T, Refusal>>) {
     let work = async move {
-        let result = command.await;
+        let result = work.await;
         Continuation(Box::new(move |_| reply(result)))
     };
     spawn(events, Box::pin(work));
@@ -75,13 +73,13 @@ impl Controller {
         spawn_timer(&self.events, wait, Continuation(Box::new(then)));
     }
 
-    /// Runs an operator's command in the background, and replies with its result.
-    pub(super) fn answer<T: Serialize>(
+    /// Runs `work` in the background, and replies with its result.
+    pub(super) fn answer<T: Send + 'static>(
         &self,
-        reply: AdminReply,
-        command: impl Future<Output = Result<T, Refusal>> + Send + 'static,
+        reply: AdminReply<T>,
+        work: impl Future<Output = Result<T, Refusal>> + Send + 'static,
     ) {
-        spawn_answer(&self.events, reply, Box::pin(async move { command.await.map(|result| json!(result)) }));
+        spawn_answer(&self.events, reply, Box::pin(work));
     }
 
     /// Proposes a command to the name directory, and calls `then` with the result.

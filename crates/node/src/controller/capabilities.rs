@@ -174,11 +174,11 @@ impl Controller {
         &mut self,
         set: &[String],
         unset: Vec<String>,
-    ) -> Result<serde_json::Value, Refusal> {
+    ) -> Result<Vec<CapabilityRow>, Refusal> {
         let declared = self.processes.declared_capabilities(self.parts.interpreters.capabilities());
         self.capabilities.change(&declared, changes_of(set, unset)?)?;
         self.capabilities_changed();
-        Ok(json!(self.capabilities.rows(&self.parts.interpreters.capabilities())))
+        Ok(self.capabilities.rows(&self.parts.interpreters.capabilities()))
     }
 }
 

@@ -1,7 +1,7 @@
 //! Carries out `odeon drain`, `undrain` and `move` on the affected host. `operator` forwards the commands to it from any agent.
 
 use super::{Controller, admin::AdminReply, placer::HostRequest, processes::ProcessTable, records::Records};
-use crate::{host_query::MoveReport, observe::losses, stops};
+use crate::stops;
 use odeon_cluster::evacuation::{MoveKind, MovePlan, Moves};
 use odeon_convention::{CALL_WAIT, ONE_MOVE};
 use odeon_protocol::{
@@ -11,10 +11,9 @@ use odeon_protocol::{
     control::Refusal,
     erase::CollectTree,
     limits::DRAIN_NAMES_SHOWN,
-    peer::HostOrder,
+    order::MoveReport,
 };
 use odeon_sys::clock::now;
-use serde_json::{Value, json};
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::Arc,
@@ -40,44 +39,19 @@ fn blocked_move(
 
 /// The parts that run on the affected host.
 impl Controller {
-    pub(super) fn follow_order(&mut self, order: HostOrder, reply: AdminReply) {
-        match order {
-            HostOrder::Move { name, to } => return self.move_held(name, to, Instant::now(), reply),
-            HostOrder::DeploymentReport => {
-                self.reconcile_deployments();
-                let report = self.deployments.report(
-                    &self.parts.convention,
-                    &self.fetches,
-                    &self.processes,
-                    &self.parts.metrics,
-                );
-                return reply(Ok(report));
-            }
-            HostOrder::Failures(name) => return reply(Ok(json!(self.deployments.known_failures(&name)))),
-            HostOrder::ListDeactivated => {
-                let places = self.processes.deactivated.serials().map(|serial| json!(self.here.place(serial)));
-                return reply(Ok(places.collect()));
-            }
-            HostOrder::ReleaseDeactivated(name) => return self.release_deactivated(name, Instant::now(), reply),
-            HostOrder::Rebalance { begins } => return self.report_rebalancing(begins, reply),
-            HostOrder::Query(query) => return self.answer_query(&query, reply),
-            HostOrder::RecordLosses(losses) => {
-                losses::record(&self.parts.event_log, losses);
-                return reply(Ok(Value::Null));
-            }
-            HostOrder::DrainReport => {}
-            HostOrder::Drain { within_ms } => {
-                info!("draining this host");
-                self.evacuation.drain(Duration::from_millis(within_ms.into()), now());
-                self.reconcile_drain();
-            }
-            HostOrder::Undrain => {
-                self.evacuation.undrain();
-                self.tell_discard(&Vec::from_iter(self.processes.workers.keys().copied()), Discard::Nothing);
-            }
-        }
+    pub(super) fn drain(&mut self, within: Duration) -> DrainReport {
+        info!("draining this host");
+        self.evacuation.drain(within, now());
+        self.reconcile_drain();
         self.publish_facts();
-        reply(Ok(json!(self.drain_report())));
+        self.drain_report()
+    }
+
+    pub(super) fn undrain(&mut self) -> DrainReport {
+        self.evacuation.undrain();
+        self.tell_discard(&Vec::from_iter(self.processes.workers.keys().copied()), Discard::Nothing);
+        self.publish_facts();
+        self.drain_report()
     }
 
     /// Moves the actors that could not leave earlier, because they were starting or no other host was suitable.
@@ -87,7 +61,7 @@ impl Controller {
         self.plan_moves(self.records.named().map(|(serial, _)| *serial).collect::<Vec<_>>(), plan);
     }
 
-    fn drain_report(&mut self) -> DrainReport {
+    pub(super) fn drain_report(&mut self) -> DrainReport {
         let hosts = self.hosts();
         let mut reasons = BTreeMap::new();
         let mut anew = Vec::new();
@@ -149,23 +123,23 @@ impl Controller {
     }
 
     /// If `to` is this host, it only waits for a move that is in progress.
-    fn move_held(&mut self, name: Arc<str>, to: NodeId, since: Instant, reply: AdminReply) {
+    pub(super) fn move_held(&mut self, name: Arc<str>, to: NodeId, since: Instant, reply: AdminReply<MoveReport>) {
         if self.names.is_busy(&name) && since.elapsed() < CALL_WAIT {
             return self.later(POLL_INTERVAL, move |controller| controller.move_held(name, to, since, reply));
         }
-        let Some(serial) = self.names.held(&name) else { return reply(Ok(json!(MoveReport::default()))) };
+        let Some(serial) = self.names.held(&name) else { return reply(Ok(MoveReport::default())) };
         if to == self.here.node {
-            return self.answer_when_moved(serial, json!(MoveReport::default()), reply);
+            return self.answer_when_moved(serial, MoveReport::default(), reply);
         }
         if let Err(why) = self.next_host(serial, Some(to), &self.hosts()) {
             return reply(Err(Refusal::new(why.reason, format!("{name} was not moved: {why}"))));
         }
         let anew = self.records.get(&serial).is_some_and(|record| !record.is_movable(&self.processes.workers));
         self.plan_moves([serial], MovePlan { to: Some(to), within: ONE_MOVE, kind: MoveKind::Required });
-        self.answer_when_moved(serial, json!(MoveReport { anew }), reply);
+        self.answer_when_moved(serial, MoveReport { anew }, reply);
     }
 
-    fn answer_when_moved(&self, serial: Serial, report: Value, reply: AdminReply) {
+    fn answer_when_moved(&self, serial: Serial, report: MoveReport, reply: AdminReply<MoveReport>) {
         if let Some((name, why)) = blocked_move(serial, &self.records, &self.processes, &self.evacuation.moves) {
             return reply(Err(Refusal::new(Reason::NoHost, format!("{name} has not moved yet, because {why}"))));
         }

@@ -1,13 +1,13 @@
 //! Gathers the reports that have to wait for other hosts or for the disk: the status, the list of all actors, and `odeon doctor`.
 
-use super::{Controller, admin::AdminReply, reports::OwnHost};
+use super::{Controller, reports::OwnHost};
 use crate::doctor;
 use odeon_cluster::Liveness;
 use odeon_convention::CALL_WAIT;
 use odeon_protocol::{
-    Address, Boot, Direct, NodeId, Reason, WorkerId,
+    Address, Boot, Direct, NodeId, WorkerId,
     api::{ActorRow, Page, Status},
-    control::{ActorInfo, Refusal},
+    control::ActorInfo,
     peer::{PeerReply, PeerRequest},
 };
 use odeon_sys::task::boxed;
@@ -60,7 +60,7 @@ impl Controller {
         }
     }
 
-    pub(super) fn doctor(&self, reply: AdminReply) {
+    pub(super) fn doctor(&self, reply: Box<dyn FnOnce(doctor::DoctorFacts) + Send>) {
         let looked = doctor::gather(self.parts.convention.clone(), self.parts.config.data.clone(), self.disk.clone());
         let states = self.parts.states.clone();
         let medium = self.parts.convention.states_medium();
@@ -77,8 +77,7 @@ impl Controller {
                     unsaved: controller.processes.unsaved(),
                     ..facts
                 };
-                let facts = serde_json::to_value(facts);
-                reply(facts.map_err(|error| Refusal::new(Reason::Failed, error.to_string())));
+                reply(facts);
             },
         );
     }

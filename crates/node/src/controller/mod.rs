@@ -33,6 +33,7 @@ mod moves;
 mod name_host;
 mod names;
 mod observe;
+mod orders;
 mod peers;
 mod pending_notices;
 mod placer;
@@ -79,6 +80,7 @@ use odeon_protocol::{
     DeadLetter, Serial, WorkerId,
     access::Access,
     api::EventKind,
+    api::LeaveReply,
     control::{Refusal, Signal, ToAgent, decode, encode},
 };
 use odeon_router::{RouterEvent, RouterHandle};
@@ -102,7 +104,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(500);
 pub(crate) struct Finish {
     pub(crate) ended: Result<(), AgentEnd>,
     /// If the host is leaving its cluster, the reply to the `leave` command.
-    pub(crate) leaves: Option<AdminReply>,
+    pub(crate) leaves: Option<AdminReply<LeaveReply>>,
     pub(crate) event_log: crate::observe::events::EventLog,
 }
 
@@ -171,7 +173,7 @@ pub(crate) struct Controller {
     /// Its workers were told to stop.
     stopping: bool,
     /// Set if the host will leave the cluster once everything has stopped.
-    leaving: Option<AdminReply>,
+    leaving: Option<AdminReply<LeaveReply>>,
 }
 
 impl Controller {

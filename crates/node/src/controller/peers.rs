@@ -3,7 +3,7 @@
 use super::{Controller, CreationReply, Placement, creation_reply::undo_if_late, troupes::TroupeEvent};
 use crate::{
     controller::event::ControllerEvent,
-    workers::{Kit, ProcessGreeting, UnitOrder},
+    workers::{Kit, ProcessGreeting},
 };
 use bytes::BytesMut;
 use odeon_cluster::names::NameEvent;
@@ -104,11 +104,9 @@ impl Controller {
             }
             PeerRequest::Shape(fingerprint) => drop(reply.send(PeerReply::Shape(self.shapes.get(fingerprint)))),
             PeerRequest::Order(order) => {
-                let to_reply = |report: serde_json::Value| PeerReply::Report(report.to_string());
-                self.follow_order(
-                    order,
-                    Box::new(move |done| drop(reply.send(done.map_or_else(PeerReply::Refused, to_reply)))),
-                );
+                let to_reply = |report| PeerReply::Report(Box::new(report));
+                let send = move |done: Result<_, _>| drop(reply.send(done.map_or_else(PeerReply::Refused, to_reply)));
+                self.follow_order(*order, Box::new(send));
             }
             PeerRequest::Build(build, offset) => {
                 let builds = self.parts.builds.clone();
@@ -117,7 +115,6 @@ impl Controller {
                     |_, ()| {},
                 );
             }
-            PeerRequest::Worker { worker, restart } => drop(reply.send(self.order_worker(worker, restart))),
             PeerRequest::Troupe { troupe, grow, used } => {
                 let reply = Box::new(move |answer| drop(reply.send(answer)));
                 self.on_troupe(TroupeEvent::PeerAsks { troupe, grow, used, reply });
@@ -145,9 +142,7 @@ impl Controller {
                 done(reply);
             }
             other => {
-                let text = format!(
-                    "this agent does not support the request {other:?}. Run the same version of Odeon on all hosts"
-                );
+                let text = format!("the controller does not handle the request {other:?}");
                 drop(reply.send(PeerReply::Refused(Refusal::new(Reason::Protocol, text))));
             }
         }
@@ -203,21 +198,6 @@ impl Controller {
             drop(reply.send(PeerReply::Adopted { refused }));
         };
         self.begin(gathered, |_, ()| {});
-    }
-
-    /// Stops or restarts a worker of this host.
-    pub(super) fn order_worker(&mut self, worker: WorkerId, restart: bool) -> PeerReply {
-        let order = if restart { UnitOrder::Restart } else { UnitOrder::Stop };
-        match self.processes.unit_numbered(worker.0) {
-            Some(unit) => {
-                self.order_siblings(unit, order);
-                PeerReply::Done
-            }
-            None => {
-                let text = format!("{worker}: there is no such worker. See `odeon workers`");
-                PeerReply::Refused(Refusal::new(Reason::NoSuchActor, text))
-            }
-        }
     }
 
     /// Handles the loss of a local process, and notifies the senders on other hosts.

@@ -6,7 +6,7 @@ use odeon_cluster::{
     Liveness,
     evacuation::{MoveKind, MovePlan, Neighbours, Shutdown},
 };
-use odeon_protocol::{Reason, control::Refusal, limits::STOP_GRACE};
+use odeon_protocol::{Reason, api::LeaveReply, control::Refusal, limits::STOP_GRACE};
 use odeon_sys::clock::now;
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 impl Controller {
     /// Stops every actor, leaves the cluster and replies. The agent then exits.
-    pub(super) fn leave(&self, removal: Removal, reply: AdminReply) {
+    pub(super) fn leave(&self, removal: Removal, reply: AdminReply<LeaveReply>) {
         self.begin(self.operator.clone().prepare_to_leave(removal), |controller, prepared| match prepared {
             Ok(()) if controller.leaving.is_none() => {
                 controller.leaving = Some(reply);

@@ -142,7 +142,7 @@ impl Controller {
     }
 
     /// Checks a state without storing it, and replies with the shapes against which the command checks its rows.
-    pub(super) fn check_import(&self, imported: ImportedState, reply: AdminReply) {
+    pub(super) fn check_import(&self, imported: ImportedState, reply: AdminReply<Vec<Option<String>>>) {
         let trials = self.trials_by(self.processes.pick_worker(&imported.type_name, None, &self.records));
         let allow_data_loss = imported.allow_data_loss;
         let import = self.prepare_import(imported);
@@ -170,11 +170,5 @@ impl Controller {
                 Err(Refusal::new(Reason::Decode, format!("{name}: {why}. To import it anyway, pass --allow-data-loss")))
             })
         });
-    }
-
-    pub(super) fn import_state(&self, imported: ImportedState, reply: AdminReply) {
-        let import = self.prepare_import(imported);
-        let states = self.parts.states.clone();
-        self.answer(reply, async move { states.import(import?).await });
     }
 }

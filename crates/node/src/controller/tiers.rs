@@ -9,7 +9,6 @@ use odeon_protocol::{
     state::SaveId,
 };
 use odeon_sys::{clock::now, task::boxed};
-use serde_json::json;
 use std::{sync::Arc, time::Duration};
 use tokio::time::Instant;
 
@@ -51,7 +50,7 @@ impl Controller {
     }
 
     /// Makes a name dormant if its actor is deactivated, and replies once the name directory knows that.
-    pub(super) fn release_deactivated(&mut self, name: Arc<str>, since: Instant, reply: AdminReply) {
+    pub(super) fn release_deactivated(&mut self, name: Arc<str>, since: Instant, reply: AdminReply<()>) {
         let serial =
             self.names.held(&name).filter(|serial| self.processes.deactivated.begin_release(*serial, Release::Dormant));
         if let Some(serial) = serial {
@@ -61,6 +60,6 @@ impl Controller {
         if (serial.is_some() || is_releasing) && since.elapsed() < CALL_WAIT / 2 {
             return self.later(POLL_INTERVAL, move |controller| controller.release_deactivated(name, since, reply));
         }
-        reply(Ok(json!({})));
+        reply(Ok(()));
     }
 }

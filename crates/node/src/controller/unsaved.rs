@@ -1,15 +1,17 @@
 //! This host's part of [the check before a planned stop](crate::stops).
 
 use super::{Controller, admin::AdminReply};
-use crate::{
-    host_query::{PlannedStop, StopScope},
-    stops::WorkerCheck,
+use crate::stops::WorkerCheck;
+use odeon_protocol::{
+    Serial, WorkerId,
+    activity::Discard,
+    order::{PlannedStop, StopScope},
+    state::UnsavedStates,
 };
-use odeon_protocol::{Serial, WorkerId, activity::Discard};
 
 impl Controller {
     /// Answers with the unsaved actors that a stop affects, and remembers whether they may lose their changes.
-    pub(super) fn check_stop(&mut self, stop: PlannedStop, reply: AdminReply) {
+    pub(super) fn check_stop(&mut self, stop: PlannedStop, reply: AdminReply<Vec<UnsavedStates>>) {
         let PlannedStop { scope, discards_unsaved, is_final, grace_ms } = stop;
         let only = match &scope {
             StopScope::Actor(name) => self.names.held(name),

@@ -1,10 +1,7 @@
 //! `odeon deploy`, `rollback` and `undeploy`, on the host that is asked.
 
 use super::report;
-use crate::{
-    builds::BuildStore,
-    host_query::{PlannedStop, StopScope},
-};
+use crate::{builds::BuildStore, stops};
 use odeon_cluster::{
     HostView,
     directory::{Command, Denied, Directory, Role},
@@ -17,6 +14,7 @@ use odeon_protocol::{
     control::Refusal,
     deployment::{DeployRequest, DeployStep, RolloutRecord},
     erase::CollectTree,
+    order::{PlannedStop, StopScope},
     rollout::{RolloutStep, RolloutTerms},
     state::unhex,
 };
@@ -180,10 +178,8 @@ impl Operator {
             _ => return Ok(()),
         };
         let scope = StopScope::Deployment(options.name.clone(), attempt);
-        PlannedStop { scope, discards_unsaved, is_final: false, grace_ms: options.grace_ms }
-            .check(self.convention.clone())
-            .await
-            .map(drop)
+        let stop = PlannedStop { scope, discards_unsaved, is_final: false, grace_ms: options.grace_ms };
+        stops::check(stop, self.convention.clone()).await.map(drop)
     }
 
     /// An abort proceeds although actors cannot be saved, so it names them.
@@ -197,7 +193,7 @@ impl Operator {
         };
         let warn =
             |cause| format!("DATA LOSS: {cause}. If the actor runs in the aborted version, it loses those changes");
-        stop.causes(self.convention.clone()).await.into_iter().map(warn).collect()
+        stops::causes(&stop, self.convention.clone()).await.into_iter().map(warn).collect()
     }
 
     async fn begin(

@@ -9,22 +9,10 @@ use odeon_protocol::{
     deployment::{DeploymentRecord, RolloutStage},
     directory::Standing,
     erase::CollectTree,
-    peer::HostOrder,
-    rollout::{HistoryEntry, PlanItem, RolloutOutcome},
+    order::{self, DeploymentReport},
+    rollout::{HistoryEntry, RolloutOutcome},
 };
-use serde::{Deserialize, Serialize};
-use serde_json::Value;
-use std::collections::BTreeSet;
-
-/// The key under which a host's report has its plans. No deployment can have this name.
-pub(crate) const PLANS: &str = "#plans";
-
-/// The plan that one host has computed for a rollout.
-#[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct HostPlan {
-    pub(crate) attempt: u64,
-    pub(crate) items: Vec<PlanItem>,
-}
+use std::collections::{BTreeMap, BTreeSet};
 
 /// Returns one host's entry for a deployment.
 pub(crate) fn host_entry(host: &str, status: HostStatus, is_rolling_out: bool) -> DeploymentHost {
@@ -43,7 +31,7 @@ pub(crate) fn host_entry(host: &str, status: HostStatus, is_rolling_out: bool) -
 pub(crate) async fn list(convention: ConventionHandle) -> Result<Vec<Deployment>, Refusal> {
     // The directory is read first, so that the hosts' plans are at least as new as the stages in it.
     let directory = convention.directory(Directory::without_secrets);
-    let reports = convention.order_all(HostOrder::DeploymentReport).await;
+    let reports = convention.order_all(order::Deployments).await;
     let entry = |(name, record): (&String, &std::sync::Arc<DeploymentRecord>)| {
         let stopped =
             directory.history_of(name).into_iter().flat_map(|history| &history.stopped).flat_map(|(_, hosts)| hosts);
@@ -56,8 +44,9 @@ pub(crate) async fn list(convention: ConventionHandle) -> Result<Vec<Deployment>
     Ok(directory.deployments().iter().map(entry).collect())
 }
 
-fn deployment_entry(name: &str, record: &DeploymentRecord, reports: &[Value]) -> Deployment {
-    let plans = reports.iter().filter_map(|report| HostPlan::deserialize(&report[PLANS][name]).ok());
+fn deployment_entry(name: &str, record: &DeploymentRecord, hosts: &[BTreeMap<String, DeploymentReport>]) -> Deployment {
+    let reports: Vec<_> = hosts.iter().filter_map(|reports| reports.get(name)).collect();
+    let plans = reports.iter().filter_map(|report| report.plan.as_ref());
     let plans: Vec<_> = plans.filter(|plan| plan.attempt == record.attempts).collect();
     let plan: BTreeSet<_> = plans.iter().flat_map(|plan| &plan.items).collect_tree();
     let current = record.current.as_ref();
@@ -75,7 +64,7 @@ fn deployment_entry(name: &str, record: &DeploymentRecord, reports: &[Value]) ->
         types: record.types.keys().map(ToString::to_string).collect(),
         error: record.error.clone(),
         plan: (!plans.is_empty()).then(|| plan.into_iter().cloned().collect()),
-        hosts: reports.iter().filter_map(|report| DeploymentHost::deserialize(report.get(name)?).ok()).collect(),
+        hosts: reports.iter().filter_map(|report| report.status.clone()).collect(),
         stopped_on: Vec::new(),
         rollback_cause: None,
     }

@@ -1,6 +1,6 @@
 //! Checks a staged version: its types belong to nobody else, and its plan is acceptable under the operator's terms.
 
-use super::{report::HostPlan, schemas::SchemaFile, trials::StateTrials};
+use super::{schemas::SchemaFile, trials::StateTrials};
 use crate::{
     questions::WorkerQuestions,
     stops::{self, WorkerCheck},
@@ -19,6 +19,7 @@ use odeon_protocol::{
     deployment::RolloutStage,
     failure_detail::TYPE_OWNED,
     limits::STOP_GRACE,
+    order::HostPlan,
     rollout::{PlanItem, RolloutStep, Severity},
     state::StateSave,
 };

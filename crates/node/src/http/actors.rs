@@ -243,7 +243,7 @@ pub(super) async fn stop(
         (true, true) => return Err(bad_query("kill and delete cannot be combined".to_owned())),
         (true, false) => OperatorCommand::Kill { target },
         (false, true) => OperatorCommand::Delete { name: target, force: false },
-        (false, false) => OperatorCommand::Stop { target, forget: false, discard_unsaved: false },
+        (false, false) => OperatorCommand::Stop { target, discard_unsaved: false },
     };
     let deletes = matches!(command, OperatorCommand::Delete { .. });
     let reply = shared.change(command, caller).await?;

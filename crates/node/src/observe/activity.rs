@@ -5,9 +5,10 @@ use odeon_protocol::{
     WorkerId,
     activity::{Activity, ActorActivity, HandlerActivity},
     api::{HandlerFailure, Problem, StuckHandler},
+    erase::CollectTree,
     limits::HANDLER_SERIES_MAX,
+    order::{HandlerTotals, HostStats},
 };
-use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, VecDeque};
 
 /// Rates and percentiles cover this period.
@@ -35,18 +36,6 @@ pub(crate) struct HostActivity {
     history: BTreeMap<u64, HandlerActivity>,
     failures: VecDeque<HandlerFailure>,
     stuck: BTreeMap<WorkerId, Vec<StuckHandler>>,
-}
-
-/// One host's part of the statistics.
-#[derive(Debug, Default, Serialize, Deserialize)]
-#[serde(default)]
-pub(crate) struct HostStats {
-    /// Each handler's figures in the window, and its total messages and errors.
-    pub(super) handlers: Vec<(HandlerActivity, u64, u64)>,
-    pub(super) actors: Vec<ActorActivity>,
-    pub(super) history: Vec<(u64, HandlerActivity)>,
-    pub(super) failures: Vec<HandlerFailure>,
-    pub(super) stuck: Vec<StuckHandler>,
 }
 
 pub(super) fn add_to(series: &mut Series, figures: &HandlerActivity) {
@@ -127,11 +116,8 @@ impl HostActivity {
         }
         let handlers = self.totals.iter().map(|(key, total)| {
             let (type_name, message) = key.clone();
-            (
-                HandlerActivity { type_name, message, ..recent.remove(key).unwrap_or_default() },
-                total.count,
-                total.errors,
-            )
+            let recent = HandlerActivity { type_name, message, ..recent.remove(key).unwrap_or_default() };
+            HandlerTotals { recent, count: total.count, errors: total.errors }
         });
         let mut actors: Vec<_> = actors.into_values().collect();
         actors.sort_by_key(|actor| std::cmp::Reverse(actor.count));
@@ -145,7 +131,7 @@ impl HostActivity {
         HostStats {
             handlers: handlers.collect(),
             actors,
-            history: self.history.iter().map(without_queue).collect(),
+            history: self.history.iter().map(without_queue).collect_tree(),
             failures: self.failures.iter().rev().take(LISTED).cloned().collect(),
             stuck: self.stuck().cloned().collect(),
         }

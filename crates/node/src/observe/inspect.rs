@@ -1,13 +1,13 @@
 //! `odeon inspect`: combines an actor's record in the name directory, its stored state and the answer of its worker.
 
-use super::{HOST_WAIT, HostQuery, Observer, activity::LISTED};
-use odeon_cluster::rollout::start::SchemaRecords;
+use super::{HOST_WAIT, Observer, activity::LISTED};
 use odeon_protocol::{
     Address, Direct, NodeId, Reason,
     api::{ActorDetail, ActorStatus, WorkflowDetail},
     control::Refusal,
     directory::{NameRecord, NameState},
     erase::CollectTree,
+    order,
     shape::{HiddenFields, read_fields},
     state::StateSave,
     table::StoredTable,
@@ -55,9 +55,8 @@ impl Observer {
 
     async fn hidden_fields(&self, type_name: &str) -> HiddenFields {
         let me = self.convention.me();
-        let query = HostQuery::Schemas(vec![type_name.to_owned()]);
-        let own = self.ask::<SchemaRecords>(&query, |node| node == me).await.given.pop();
-        match own.and_then(|(_, records)| records.hidden_fields(type_name)) {
+        let own = self.schemas_of(vec![type_name.to_owned()], |node| node == me).await.pop();
+        match own.and_then(|records| records.hidden_fields(type_name)) {
             Some(hidden) => hidden,
             None => self.schemas(vec![type_name.to_owned()]).await.hidden_fields(type_name).unwrap_or_default(),
         }
@@ -65,9 +64,9 @@ impl Observer {
 
     /// Returns the details from the host `node`. The failures are from all hosts, because the actor may have moved.
     async fn ask_host(&self, node: NodeId, actor: &str, place: Option<Direct>) -> Result<ActorDetail, SilentHost> {
-        let query = HostQuery::Inspect { actor: actor.to_owned(), place };
+        let order = order::Inspect { actor: actor.to_owned(), place };
         let host = self.convention.host_name(node);
-        let mut parts = self.ask_all::<ActorDetail>(&query).await.given;
+        let mut parts = self.ask_all(order).await.given;
         let mut last_failures: Vec<_> =
             parts.iter_mut().flat_map(|(_, part)| mem::take(&mut part.last_failures)).collect();
         last_failures.sort_by_key(|failure| Reverse(failure.time));

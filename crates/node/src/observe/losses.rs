@@ -6,7 +6,7 @@ use odeon_convention::ConventionHandle;
 use odeon_protocol::{
     api::EventKind,
     limits::{PROBLEMS_PER_KIND_MAX, STOP_GRACE},
-    peer::HostOrder,
+    order::{self, Loss},
 };
 use std::time::Duration;
 use tokio::time::timeout;
@@ -19,23 +19,23 @@ const ANSWER_TIMEOUT: Duration = Duration::from_secs(1);
 /// Sends the recent events `changes_lost` to the first other host that takes them.
 pub(crate) async fn hand_over(log: &EventLog, convention: &ConventionHandle) {
     let recent = log.recent(EventKind::ChangesLost, RECENT).into_iter().rev();
-    let losses = Vec::from_iter(recent.map(|event| (event.subject, event.detail)));
+    let losses = Vec::from_iter(recent.map(|event| Loss { subject: event.subject, detail: event.detail }));
     if losses.is_empty() {
         return;
     }
     let mut hosts = convention.hosts();
     hosts.retain(|host| host.node != convention.me() && host.liveness == Liveness::Up);
     for host in hosts.iter().take(HOSTS_TRIED) {
-        let sent = convention.order(host.node, HostOrder::RecordLosses(losses.clone()));
-        if let Ok(Ok(_)) = timeout(ANSWER_TIMEOUT, sent).await {
+        let sent = convention.order(host.node, order::RecordLosses(losses.clone()));
+        if let Ok(Ok(())) = timeout(ANSWER_TIMEOUT, sent).await {
             return;
         }
     }
 }
 
 /// Records the losses of another host.
-pub(crate) fn record(log: &EventLog, losses: Vec<(String, String)>) {
-    for (subject, detail) in losses.into_iter().take(PROBLEMS_PER_KIND_MAX) {
+pub(crate) fn record(log: &EventLog, losses: Vec<Loss>) {
+    for Loss { subject, detail } in losses.into_iter().take(PROBLEMS_PER_KIND_MAX) {
         log.record_once(event(EventKind::ChangesLost, subject, detail));
     }
 }

@@ -10,12 +10,11 @@
 //! | `journal`, `events`, `letters` | this host's recent log lines, events and dead letters |
 //! | `resources` | this host's processors, memory and disk |
 //! | `traces` | samples and exports OpenTelemetry spans |
-//! | `changes`, `commands` | turn changes of the cluster and operators' commands into events |
+//! | `changes` | turns changes of the cluster into events |
 
 pub(crate) mod activity;
 pub(crate) mod changes;
 mod cluster;
-pub(crate) mod commands;
 pub(crate) mod events;
 pub(crate) mod host;
 mod inspect;
@@ -32,25 +31,39 @@ pub(crate) mod traces;
 pub use journal::RecentLog;
 pub use traces::{OtlpEndpoint, OtlpEndpointError};
 
-use crate::host_query::HostQuery;
-use odeon_cluster::Liveness;
+use odeon_cluster::{HostView, Liveness};
 use odeon_convention::{ConventionHandle, SUSPECT_WAIT};
-use odeon_protocol::{NodeId, peer::HostOrder};
+use odeon_protocol::{
+    NodeId,
+    order::{HostOrder, HostReport, Order},
+};
 use odeon_store::StateKeeper;
 use odeon_sys::task::boxed;
-use serde::de::DeserializeOwned;
-use serde_json::json;
 use std::time::Duration;
 use tokio::time::timeout;
 
 /// A host that takes longer is left out, so that an answer takes less than a second even when a host has just died.
 const HOST_WAIT: Duration = Duration::from_millis(750);
 
-/// The answers of the hosts to one query.
+/// The answers of the hosts to one order.
 pub(crate) struct Answers<T> {
     /// Each with the name of its host, in the order of the names.
     pub(crate) given: Vec<(String, T)>,
     pub(crate) missing: Vec<String>,
+}
+
+impl<T> Answers<T> {
+    fn unpack(reports: Vec<(String, Option<HostReport>)>, unpack: fn(HostReport) -> Option<T>) -> Self {
+        let mut given = Vec::new();
+        let mut missing = Vec::new();
+        for (host, report) in reports {
+            match report.and_then(unpack) {
+                Some(answer) => given.push((host, answer)),
+                None => missing.push(host),
+            }
+        }
+        Self { given, missing }
+    }
 }
 
 /// Asks the hosts of a cluster.
@@ -61,18 +74,22 @@ pub(crate) struct Observer {
 }
 
 impl Observer {
-    async fn ask_all<T: DeserializeOwned>(&self, query: &HostQuery) -> Answers<T> {
-        self.ask(query, |_| true).await
+    async fn ask_all<O: Order>(&self, order: O) -> Answers<O::Report> {
+        self.ask(order, |_| true).await
     }
 
-    async fn ask<T: DeserializeOwned>(&self, query: &HostQuery, is_asked: impl Fn(NodeId) -> bool) -> Answers<T> {
+    async fn ask<O: Order>(&self, order: O, is_asked: impl Fn(NodeId) -> bool) -> Answers<O::Report> {
         let mut hosts = self.convention.hosts();
-        let order = HostOrder::Query(json!(query).to_string());
-        let wait = match query {
-            HostQuery::DescribeTypes(_) => HOST_WAIT + host::DESCRIPTION_WAIT,
+        hosts.retain(|host| is_asked(host.node));
+        Answers::unpack(self.send(order.into_order(), hosts).await, O::unpack)
+    }
+
+    /// Returns the name of each host, and its report if that has arrived in time.
+    async fn send(&self, order: HostOrder, mut hosts: Vec<HostView>) -> Vec<(String, Option<HostReport>)> {
+        let wait = match order {
+            HostOrder::DescribeTypes(_) => HOST_WAIT + host::DESCRIPTION_WAIT,
             _ => HOST_WAIT,
         };
-        hosts.retain(|host| is_asked(host.node));
         hosts.sort_by(|one, other| one.name.cmp(&other.name));
         let asked = hosts.into_iter().map(|host| {
             let convention = self.convention.clone();
@@ -80,7 +97,7 @@ impl Observer {
             let node = host.node;
             let can_answer = node == convention.me() || host.liveness != Liveness::Down;
             let within = if host.liveness == Liveness::Suspect { SUSPECT_WAIT } else { wait };
-            let answer = async move { timeout(within, convention.order(node, order)).await.ok()?.ok() };
+            let answer = async move { timeout(within, convention.send_order(node, order)).await.ok()?.ok() };
             (host.name, can_answer.then(|| tokio::spawn(boxed(answer))))
         });
         let asked = asked.collect::<Vec<_>>();
@@ -88,14 +105,6 @@ impl Observer {
         for (host, task) in asked {
             answers.push((host, if let Some(task) = task { task.await.ok().flatten() } else { None }));
         }
-        let mut given = Vec::new();
-        let mut missing = Vec::new();
-        for (host, answer) in answers {
-            match answer.and_then(|answer| serde_json::from_value(answer).ok()) {
-                Some(answer) => given.push((host, answer)),
-                None => missing.push(host),
-            }
-        }
-        Answers { given, missing }
+        answers
     }
 }

@@ -2,17 +2,16 @@
 //!
 //! Deactivated and archived actors are `dormant`, and archived ones have no host.
 
-use super::{HOST_WAIT, HostQuery, Observer};
+use super::{HOST_WAIT, Observer};
 use odeon_cluster::directory::{Directory, NameRecord, NameState};
 use odeon_protocol::{
     Direct,
     api::{ListQuery, Listed, NameRow, Page},
     control::Refusal,
     erase::CollectTree,
-    peer::HostOrder,
+    order,
     state::StateSave,
 };
-use serde::Deserialize;
 use std::{borrow::Cow, collections::BTreeSet};
 use tokio::time::timeout;
 
@@ -31,10 +30,8 @@ impl Listed for Recorded<'_> {
 impl Observer {
     /// Lists all names in order.
     pub(crate) async fn all_names(self) -> Result<Vec<NameRow>, Refusal> {
-        let answers = self.convention.order_all(HostOrder::ListDeactivated).await;
-        let deactivated = BTreeSet::from_iter(
-            answers.iter().flat_map(|answer| Vec::<Direct>::deserialize(answer).unwrap_or_default()),
-        );
+        let answers = self.convention.order_all(order::ListDeactivated).await;
+        let deactivated = BTreeSet::from_iter(answers.into_iter().flatten());
         let archived = self.states.archived().await.map_err(|why| {
             let text = format!("the archived actors cannot be listed: {why}. `odeon names --limit N` lists the others");
             Refusal::new(why.reason, text)
@@ -54,9 +51,9 @@ impl Observer {
         let recorded = query.select(matching.take(query.limit.map_or(usize::MAX, |limit| limit + 1)));
         let holders: Vec<_> = recorded.items.iter().filter_map(|record| record.0.holder).collect();
         let nodes: BTreeSet<_> = holders.iter().map(|holder| holder.node).collect_tree();
-        let asked = HostQuery::Deactivated(holders);
+        let asked = order::FindDeactivated(holders);
         let (answers, mut archived) =
-            tokio::join!(self.ask::<Vec<Direct>>(&asked, |node| nodes.contains(&node)), self.archived(&query));
+            tokio::join!(self.ask(asked, |node| nodes.contains(&node)), self.archived(&query));
         archived.items.retain(|row| directory.name(&row.name).is_none());
         let deactivated = answers.given.into_iter().flat_map(|(_, places)| places).collect_tree();
         Ok(query.merge([recorded.map(|record| self.row(record.0, &deactivated)), archived]))

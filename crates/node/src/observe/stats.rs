@@ -1,9 +1,10 @@
 //! Adds up the statistics of the hosts.
 
-use super::activity::{HostStats, LISTED, STEP_MS, STEPS, Series, WINDOW_MS, add_to};
+use super::activity::{LISTED, STEP_MS, STEPS, Series, WINDOW_MS, add_to};
 use odeon_protocol::{
     activity::{ActorActivity, HandlerActivity},
     api::{ActorLoad, HandlerStats, Stats, StatsPoint},
+    order::{HandlerTotals, HostStats},
 };
 use std::{cmp::Reverse, collections::BTreeMap};
 
@@ -41,7 +42,7 @@ pub(super) fn combine(hosts: Vec<(String, HostStats)>, now: u64) -> Stats {
 fn handlers(hosts: &[(String, HostStats)]) -> Vec<HandlerStats> {
     let mut recent = Series::new();
     let mut totals = Series::new();
-    for (figures, count, errors) in hosts.iter().flat_map(|(_, part)| &part.handlers) {
+    for HandlerTotals { recent: figures, count, errors } in hosts.iter().flat_map(|(_, part)| &part.handlers) {
         add_to(&mut recent, figures);
         add_to(&mut totals, &HandlerActivity { count: *count, errors: *errors, ..figures.clone() });
     }

@@ -4,18 +4,14 @@
 //! its actors can be saved.
 
 use super::OperatorService;
-use crate::{
-    host_query::{PlannedStop, StopScope},
-    observe::events::event,
-};
+use crate::{observe::events::event, stops};
 use odeon_cluster::Liveness;
 use odeon_protocol::{
     NodeId, Reason,
     api::{CloseLinkReply, EventKind, EvictReply, LinkRow},
     control::Refusal,
-    peer::HostOrder,
+    order::{Order, PlannedStop, StopScope},
 };
-use serde_json::Value;
 
 /// The flags of a command that removes a host.
 #[derive(Clone, Copy, Debug)]
@@ -32,13 +28,13 @@ impl Removal {
 
     fn stop(self, host: &str) -> PlannedStop {
         let discards_unsaved = self.discard_unsaved || self.force;
-        PlannedStop { scope: StopScope::Host(host.to_owned()), discards_unsaved, is_final: true, grace_ms: None }
+        PlannedStop::at_once(StopScope::Host(host.to_owned()), discards_unsaved)
     }
 }
 
 impl OperatorService {
     /// Sends an order to the host with this name.
-    pub(crate) async fn order_host(self, host: String, order: HostOrder) -> Result<Value, Refusal> {
+    pub(crate) async fn order_host<O: Order>(self, host: String, order: O) -> Result<O::Report, Refusal> {
         self.convention.order(self.convention.host_named(&host)?, order).await
     }
 
@@ -65,7 +61,7 @@ impl OperatorService {
     }
 
     async fn check_and_evict(&self, node: NodeId, host: &str, removal: Removal) -> Result<(), Refusal> {
-        let lost = removal.stop(host).check(self.convention.clone()).await?;
+        let lost = stops::check(removal.stop(host), self.convention.clone()).await?;
         self.convention.evict(node).await?;
         // The events of the evicted host are no longer part of `odeon events`.
         for cause in lost {
@@ -86,7 +82,7 @@ impl OperatorService {
         convention.may_leave().await?;
         if !removal.force {
             states.hand_over(convention.me(), &progress).await?;
-            let is_saved = removal.stop(convention.name()).check(convention.clone()).await;
+            let is_saved = stops::check(removal.stop(convention.name()), convention.clone()).await;
             // Another host may have left meanwhile.
             if let Err(why) = convention.may_leave().await.map_err(Refusal::from).and(is_saved) {
                 states.cancel_handover(convention.me()).await;

@@ -1,19 +1,18 @@
 //! Commands that move actors. The hosts that run the actors carry out the moves.
 
 use super::OperatorService;
-use crate::host_query::MoveReport;
 use odeon_cluster::{HostView, Liveness, directory::NameState, names::by_key};
 use odeon_convention::CALL_WAIT;
 use odeon_protocol::{
     Address, NodeId, Reason,
     api::{Moved, RebalanceHost},
     control::Refusal,
-    peer::{Adoption, HostOrder, Intent, PeerReply, PeerRequest},
+    order,
+    peer::{Adoption, Intent, PeerReply, PeerRequest},
 };
 use odeon_store::{KnownName, StateKeeper};
 use odeon_sys::task::boxed;
 use parking_lot::Mutex;
-use serde::Deserialize;
 use std::{
     collections::BTreeMap,
     sync::{Arc, Weak},
@@ -82,7 +81,7 @@ impl OperatorService {
             match (record.holder, &record.declaration.on) {
                 // An earlier move may be taking the actor away, so wait for that one.
                 (Some(holder), _) if holder.node == to && attempt == 0 => {
-                    match convention.order(to, HostOrder::Move { name: name.clone(), to }).await {
+                    match convention.order(to, order::Move { name: name.clone(), to }).await {
                         Err(why) if why.reason != Reason::NoHost => return Err(why),
                         _ => {}
                     }
@@ -105,8 +104,8 @@ impl OperatorService {
                     return Err(Refusal::new(Reason::NoHost, format!("{name} was created to run on {on} only")));
                 }
                 (Some(holder), _) => {
-                    let report = convention.order(holder.node, HostOrder::Move { name: name.clone(), to }).await?;
-                    anew |= MoveReport::deserialize(report).unwrap_or_default().anew;
+                    let report = convention.order(holder.node, order::Move { name: name.clone(), to }).await?;
+                    anew |= report.anew;
                 }
                 (None, _) => {
                     let adoption =
@@ -137,10 +136,8 @@ impl OperatorService {
             tokio::spawn(boxed(async move {
                 let report = match host.liveness {
                     Liveness::Down => Err("it is down".to_owned()),
-                    _ => convention.order(host.node, HostOrder::Rebalance { begins }).await.map_err(|why| why.text),
+                    _ => convention.order(host.node, order::Rebalance { begins }).await.map_err(|why| why.text),
                 };
-                let report =
-                    report.and_then(|report| serde_json::from_value(report).map_err(|error| error.to_string()));
                 let report =
                     report.unwrap_or_else(|why| RebalanceHost { error: Some(why), ..RebalanceHost::default() });
                 RebalanceHost {

@@ -1,7 +1,7 @@
 //! Lists the keys of a type, the reminders, the deliveries and the tasks, a page at a time. No list wakes an actor.
 
 use super::Workflows;
-use crate::{host_query::WakeErrors, observe::Observer};
+use crate::observe::Observer;
 use odeon_cluster::workflow::{self, DueEntry, UnixMillis, WorkflowRecord};
 use odeon_protocol::{
     Reason,
@@ -9,6 +9,7 @@ use odeon_protocol::{
     control::Refusal,
     erase::CollectTree,
     limits::{CLOCK_SKEW_MAX, KEYS_PAGE_ENTRIES, REPORT_INTERVAL, WORK_STUCK},
+    order::WakeErrors,
 };
 use odeon_sys::task::boxed;
 use std::{collections::BTreeSet, sync::Arc, time::Duration};

@@ -1,10 +1,10 @@
 //! Reads the saved states of the actors on the [`Watchlist`](odeon_cluster::problems::Watchlist).
 
 use super::Workflows;
-use crate::host_query::WakeErrors;
 use odeon_protocol::{
     activity::Activity,
     api::{Problem, ProblemKind},
+    order::WakeErrors,
 };
 use std::{sync::atomic::Ordering, time::Duration};
 use tokio::time::sleep;

@@ -9,7 +9,7 @@ use odeon_protocol::{
 use std::time::Duration;
 
 const SET: &str = r#"{"command":"capability set","set":["gpu=2"]}"#;
-const UNSET: &str = r#"{"command":"capability unset","unset":["gpu"]}"#;
+const UNSET: &str = r#"{"command":"capability set","unset":["gpu"]}"#;
 
 fn on_gpu(name: Option<&str>, wait: Duration) -> Spec {
     let policy = Some(Policy { requires: "gpu >= 1".into(), ..Policy::default() });

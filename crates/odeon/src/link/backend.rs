@@ -165,7 +165,7 @@ impl Names for LinkBackend {
 
     fn forget(&self, name: Arc<str>) -> BoxFuture<'static, Result<bool, Refusal>> {
         let target = Address::named(name, false).to_string();
-        let answer = self.operate(&OperatorCommand::Stop { target, forget: true, discard_unsaved: false });
+        let answer = self.operate(&OperatorCommand::Forget { target });
         let is_free = |reply: String| serde_json::from_str(&reply).is_ok_and(|reply: ForgetReply| reply.free);
         Box::pin(async move { answer.await.map(is_free) })
     }

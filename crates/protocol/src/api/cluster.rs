@@ -62,7 +62,7 @@ pub struct DatabaseStatus {
     /// Its URL, without the password.
     pub database: String,
     /// Whether durable actors can start and save now.
-    #[serde(default = "yes")]
+    #[serde(default)]
     pub available: bool,
     /// Why it is not available.
     pub fault: Option<String>,
@@ -75,11 +75,6 @@ pub struct DatabaseStatus {
     /// Always empty.
     #[serde(default)]
     pub replicas: Vec<ReplicaStatus>,
-}
-
-/// The default for observations that older agents do not make.
-const fn yes() -> bool {
-    true
 }
 
 /// The observed condition of the built-in state store.
@@ -96,10 +91,8 @@ pub struct StoreStatus {
     /// How many hosts can be lost now without losing a committed save.
     pub may_lose: usize,
     /// Whether durable actors can start and save now.
-    #[serde(default = "yes")]
     pub available: bool,
     /// Whether the replicas that are up have every committed save between them.
-    #[serde(default = "yes")]
     pub recoverable: bool,
     /// Whether the cluster was restored without its states and waits for an operator.
     pub awaits_import: bool,
@@ -260,12 +253,10 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn the_store_of_an_older_agent_counts_as_available() {
+    fn the_kind_of_a_store_is_recognized_by_its_fields() {
         let read = |states| Status::deserialize(json!({ "states": states })).unwrap().states;
-        let Some(StateStore::BuiltIn(store)) = read(json!({ "hosts": ["h1"] })) else { panic!() };
-        assert!(store.available && store.recoverable);
-        let Some(StateStore::Database(store)) = read(json!({ "database": "postgres://db" })) else { panic!() };
-        assert!(store.available);
+        assert!(matches!(read(json!({ "hosts": ["h1"] })), Some(StateStore::BuiltIn(_))));
+        assert!(matches!(read(json!({ "database": "postgres://db" })), Some(StateStore::Database(_))));
         assert_eq!(read(Value::Null), None);
     }
 }

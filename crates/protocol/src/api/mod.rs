@@ -4,7 +4,7 @@
 //!
 //! | module | contents |
 //! |---|---|
-//! | [`request`] | each request with the type of its reply |
+//! | [`request`] | each request with its access and the type of its reply |
 //! | `replies` | the short replies that confirm a command |
 //! | `cluster` | the status, hosts, workers, links and state replicas |
 //! | `problems` | the list of problems, and the resources of hosts |
@@ -35,6 +35,7 @@ mod tests;
 mod types;
 mod workflows;
 
+pub use crate::operator::Request;
 pub use actors::{
     ActorDetail, ActorRow, ActorStatus, ActorTimer, HandlerFailure, NameRow, QueuedMessages, RunningHandler, TableRow,
     TroupeRow,
@@ -56,7 +57,6 @@ pub use replies::{
     ForgetReply, ImportReply, InterveneReply, LeaveReply, LogLevelReply, RevokeTokenReply, RunReply, ShownState,
     UndeployReply, UploadReply, WorkerReply,
 };
-pub use request::Request;
 pub use schemas::SCHEMAS;
 pub use stats::{ActorLoad, HandlerStats, Percentiles, Stats, StatsPoint, StuckHandler};
 pub use tasks::{TaskRow, TaskStatus};

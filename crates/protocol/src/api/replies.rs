@@ -20,7 +20,7 @@ pub struct CreatedActor {
     pub created: bool,
 }
 
-/// The reply to `stop` with `forget`.
+/// The reply to `forget`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ForgetReply {
@@ -181,19 +181,13 @@ pub struct ShownState {
 }
 
 /// The reply to `state import`.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ImportReply {
     /// The global name.
     pub imported: String,
-    /// Whether the name directory has a record of the name. It is `true` if an older agent does not report it.
+    /// Whether the name directory has a record of the name.
     pub named: bool,
-}
-
-impl Default for ImportReply {
-    fn default() -> Self {
-        Self { imported: String::new(), named: true }
-    }
 }
 
 /// The reply to `state import end`.

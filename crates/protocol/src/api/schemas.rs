@@ -8,7 +8,7 @@ mod tests {
     use crate::api::*;
     use schemars::{Schema, generate::SchemaSettings, transform::RecursiveTransform};
 
-    /// Removes the defaults, which exist only for reading older agents, and opens the lists of words, which later releases extend.
+    /// Removes the defaults, which mean nothing in a response, and opens the lists of words, so that clients accept new ones.
     fn simplify(schema: &mut Schema) {
         schema.remove("default");
         if let Some(variants) = schema.remove("oneOf") {

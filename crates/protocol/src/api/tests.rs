@@ -1,16 +1,13 @@
-//! Golden JSON of requests and replies. Scripts and other releases depend on it.
+//! Golden JSON of requests and replies. Scripts depend on it.
 
-use super::{
-    request::{self, Request},
-    *,
-};
+use super::*;
 use crate::operator::{ImportedState, OperatorCommand};
-use serde::{Serialize, de::DeserializeOwned};
+use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 
 /// Checks that the reply to `request` parses `golden`, and serializes to exactly the same fields.
 #[track_caller]
-fn reply_to<R: Request<Reply: Serialize>>(_request: R, golden: &str) -> R::Reply {
+fn reply_to<R: Request>(_request: R, golden: &str) -> R::Reply {
     let reply = parse(golden);
     assert_eq!(json!(reply), parse::<Value>(golden));
     reply
@@ -35,12 +32,9 @@ fn requests_serialize_as_their_commands() {
     );
     assert_eq!(
         json(request::Stop { target: text(), discard_unsaved: true }.into_command()),
-        r#"{"command":"stop","target":"x","forget":false,"discard_unsaved":true}"#
+        r#"{"command":"stop","target":"x","discard_unsaved":true}"#
     );
-    assert_eq!(
-        json(request::Forget { target: text() }.into_command()),
-        r#"{"command":"stop","target":"x","forget":true,"discard_unsaved":false}"#
-    );
+    assert_eq!(json(request::Forget { target: text() }.into_command()), r#"{"command":"forget","target":"x"}"#);
 }
 
 #[test]
@@ -128,11 +122,9 @@ fn replies_about_states_match_the_golden_json() {
 }
 
 #[test]
-fn fields_that_other_releases_omit_or_add_are_accepted() {
+fn missing_and_unknown_fields_are_accepted() {
     assert_eq!(parse::<EvictReply>(r#"{"evicted":"h2"}"#).pinned, PinnedNames::default());
     assert_eq!(parse::<LeaveReply>(r#"{"left":"h1"}"#).pinned, PinnedNames::default());
-    let imported: ImportReply = parse(r#"{"imported":"c"}"#);
-    assert!(imported.named);
     assert!(parse::<DeleteReply>(r#"{"deleted":true,"added_later":[1]}"#).deleted);
 }
 

@@ -52,7 +52,7 @@ pub struct DeliveryRow {
     pub receiver: String,
     /// The same as `receiver`.
     pub to: String,
-    /// The time since it was made. It is unknown if a worker of release 0.1.2 has saved it.
+    /// The time since it was made. It is unknown if that time was not saved with it.
     pub age_ms: Option<u64>,
     /// The name of its message.
     pub message: String,

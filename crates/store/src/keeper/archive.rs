@@ -8,7 +8,7 @@ use odeon_cluster::{
     tiers::{belongs_to_its_name, is_archivable},
 };
 use odeon_convention::{NameLookup, ProposeError};
-use odeon_protocol::{control::Refusal, limits::ARCHIVED_LISTED_MAX, peer::HostOrder};
+use odeon_protocol::{control::Refusal, limits::ARCHIVED_LISTED_MAX, order};
 use odeon_sys::task::boxed;
 use std::{sync::Arc, time::Duration};
 use tokio::time::sleep;
@@ -54,7 +54,7 @@ impl StateKeeper {
             return Ok(record);
         };
         // If its host is unreachable, the name keeps its holder.
-        _ = self.convention.order(holder.node, HostOrder::ReleaseDeactivated(name.clone())).await;
+        _ = self.convention.order(holder.node, order::ReleaseDeactivated(name.clone())).await;
         self.convention.linear_read_name(name).await
     }
 

@@ -8,29 +8,15 @@ pub(crate) mod convention;
 mod machine;
 
 use crate::{
-    client::AgentClient,
+    client::{AgentClient, parse_reply},
     failure::{CommandFailure, CommandOutcome, ExitStatus},
     output,
 };
 use odeon_node::doctor::DoctorFacts;
 use odeon_node::problems;
-use odeon_protocol::{
-    api::{Problem, ProblemKind, Request, Stats, Status, StuckHandler, WorkerRow, request},
-    operator::OperatorCommand,
-};
+use odeon_protocol::api::{Problem, ProblemKind, Stats, Status, StuckHandler, WorkerRow, request};
 use serde_json::{Value, json};
 use std::path::Path;
-
-/// The request for the facts that this command checks.
-struct Doctor;
-
-impl Request for Doctor {
-    type Reply = DoctorFacts;
-
-    fn into_command(self) -> OperatorCommand {
-        OperatorCommand::Doctor
-    }
-}
 
 /// The result of one check.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -80,7 +66,7 @@ fn print(findings: &[Finding], as_json: bool) {
 }
 
 async fn ask(client: &AgentClient) -> Result<Vec<Finding>, CommandFailure> {
-    let facts = client.call(Doctor).await?;
+    let facts: DoctorFacts = parse_reply(client.call(request::Doctor).await?)?;
     let mut findings = judge(&facts);
     // Workers come right after the agent, because a failing worker is the most common reason to run this command.
     findings.splice(1..1, workers(&client.call(request::Workers).await?));

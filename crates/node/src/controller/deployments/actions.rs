@@ -28,11 +28,10 @@ use odeon_protocol::{
     activity::Discard,
     control::{FromAgent, Signal, TypeInfo},
     erase::CollectTree,
-    peer::HostOrder,
+    order,
     rollout::FailureMark,
 };
 use odeon_sys::clock::now;
-use serde::Deserialize;
 use std::{collections::BTreeMap, time::Duration};
 use tokio::time::timeout;
 use tracing::info;
@@ -48,10 +47,10 @@ const POISONED_WAIT: Duration = Duration::from_secs(2);
 /// retried in that time, so the saved states are consulted too.
 async fn known_failures(convention: ConventionHandle, workflows: Workflows, deployment: String) -> Vec<FailureMark> {
     let (answers, poisoned) = tokio::join!(
-        convention.order_all(HostOrder::Failures(deployment)),
+        convention.order_all(order::Failures(deployment)),
         timeout(POISONED_WAIT, workflows.poisoned_actors())
     );
-    let remembered = answers.iter().flat_map(|answer| Vec::<FailureMark>::deserialize(answer).unwrap_or_default());
+    let remembered = answers.into_iter().flatten();
     remembered.chain(poisoned.iter().flatten().map(|actor| Failure::mark_of_panic(actor))).collect()
 }
 

@@ -8,7 +8,7 @@ use super::{
 use crate::{
     builds::Fetches,
     controller::{processes::ProcessTable, watch::is_alone},
-    deployments::report::{PLANS, host_entry},
+    deployments::report::host_entry,
     observe::metrics::Metrics,
     stops,
 };
@@ -19,8 +19,11 @@ use odeon_cluster::{
     rollout::HostRollout,
 };
 use odeon_convention::ConventionHandle;
-use odeon_protocol::api::{DeploymentHost, Problem};
-use serde_json::{Value, json};
+use odeon_protocol::{
+    api::{DeploymentHost, Problem},
+    order::DeploymentReport,
+};
+use std::collections::BTreeMap;
 
 impl Deployments {
     /// Returns this host's status and plan for each deployment.
@@ -30,11 +33,12 @@ impl Deployments {
         fetches: &Fetches,
         processes: &ProcessTable,
         metrics: &Metrics,
-    ) -> Value {
-        let mut report = json!({ PLANS: {} });
+    ) -> BTreeMap<String, DeploymentReport> {
+        let mut reports = BTreeMap::<String, DeploymentReport>::new();
         for (name, Deployment { rollout, review, .. }) in &self.by_name {
             let review = review.lock();
-            report[PLANS][name] = json!(review.plan);
+            let report = reports.entry(name.clone()).or_default();
+            report.plan.clone_from(&review.plan);
             let Some(mut status) = rollout.status(|build| fetches.get(build)) else { continue };
             if is_alone(convention) && status.state != "stopping" {
                 status.state = "waiting";
@@ -52,9 +56,9 @@ impl Deployments {
             let is_rolling_out = |directory: &Directory| {
                 directory.deployments().get(name).is_some_and(|record| record.rollout.is_some())
             };
-            report[name] = json!(host_entry(&self.host_name, status, convention.directory(is_rolling_out)));
+            report.status = Some(host_entry(&self.host_name, status, convention.directory(is_rolling_out)));
         }
-        report
+        reports
     }
 
     /// Returns a problem for each deployment that needs rebuilding, or whose build this host cannot get.

@@ -1,8 +1,8 @@
 //! Tracks the actors whose saves fail, and the operator's permission to lose their changes.
 
 use super::{ProcessTable, WorkerProcess};
-use crate::{controller::ActorRecord, host_query::StopScope};
-use odeon_protocol::{Serial, WorkerId, activity::Discard, erase::CollectTree, state::UnsavedStates};
+use crate::controller::ActorRecord;
+use odeon_protocol::{Serial, WorkerId, activity::Discard, erase::CollectTree, order::StopScope, state::UnsavedStates};
 use std::collections::BTreeMap;
 
 impl WorkerProcess {

@@ -1,14 +1,16 @@
 //! Gathers what the [`LoadBalancer`](odeon_cluster::rebalance::LoadBalancer) needs to know, and offers and begins its moves.
 
 use super::{ActorKinds, Controller, eligible, free_record};
-use crate::host_query::HostQuery;
 use futures_util::future::join_all;
 use odeon_cluster::rebalance::{HotActor, LoadMoves, LoadObstacle, LoadPlan, LoadSurvey};
 use odeon_convention::ConventionHandle;
-use odeon_protocol::{NodeId, api::PlannedMoves, erase::CollectTree, peer::HostOrder};
+use odeon_protocol::{
+    NodeId,
+    api::PlannedMoves,
+    erase::CollectTree,
+    order::{self, Order},
+};
 use odeon_sys::clock::now;
-use serde::de::DeserializeOwned;
-use serde_json::json;
 use std::{
     collections::{BTreeMap, BTreeSet},
     time::Duration,
@@ -28,9 +30,8 @@ pub(super) struct LoadFindings {
 }
 
 /// Returns `None` if the host does not answer.
-async fn ask<T: DeserializeOwned>(convention: ConventionHandle, host: NodeId, query: HostQuery) -> Option<T> {
-    let order = HostOrder::Query(json!(query).to_string());
-    serde_json::from_value(timeout(ANSWER_TIMEOUT, convention.order(host, order)).await.ok()?.ok()?).ok()
+async fn ask<O: Order>(convention: ConventionHandle, host: NodeId, order: O) -> Option<O::Report> {
+    timeout(ANSWER_TIMEOUT, convention.order(host, order)).await.ok()?.ok()
 }
 
 pub(super) fn describe(convention: &ConventionHandle, to: NodeId, moves: &LoadMoves) -> PlannedMoves {
@@ -71,7 +72,7 @@ impl Controller {
         let me = self.here.node;
         let survey = LoadSurvey { kinds: kinds.hosts, actors };
         let work_of = |host| {
-            let work = ask::<u64>(parts.convention.clone(), host, HostQuery::Work);
+            let work = ask(parts.convention.clone(), host, order::Work);
             async move { Some((host, work.await?)) }
         };
         let mut asked = rebalancing.load.hosts_to_ask(me, &survey);
@@ -94,7 +95,7 @@ impl Controller {
         }
         self.rebalancing.load.begin(now());
         for (to, moves) in plan {
-            let answer = ask(self.parts.convention.clone(), to, HostQuery::TakeWork(moves.offer.clone()));
+            let answer = ask(self.parts.convention.clone(), to, order::TakeWork(moves.offer.clone()));
             self.rebalancing.offered += moves.serials.len();
             self.begin(answer, move |controller, is_accepted| {
                 controller.rebalancing.offered -= moves.serials.len();

@@ -9,7 +9,6 @@ use crate::controller::admin::AdminReply;
 use odeon_cluster::rebalance::{Exclusion, Survey};
 use odeon_protocol::api::{PlannedMoves, RebalanceHost};
 use odeon_sys::clock::now;
-use serde_json::json;
 use std::collections::BTreeMap;
 
 /// A report names at most this many of the hosts that are left out.
@@ -17,10 +16,10 @@ const EXCLUSIONS_MAX: usize = 8;
 
 impl Controller {
     /// Replies with the moves that this host would still make.
-    pub(in crate::controller) fn report_rebalancing(&self, begins: bool, reply: AdminReply) {
+    pub(in crate::controller) fn report_rebalancing(&self, begins: bool, reply: AdminReply<RebalanceHost>) {
         self.take_survey(move |controller, survey| {
             controller.plan_by_load(move |controller, by_load| {
-                reply(Ok(json!(controller.take_request(begins, survey, by_load))));
+                reply(Ok(controller.take_request(begins, survey, by_load)));
             });
         });
     }

@@ -7,7 +7,6 @@ use super::{Parts, processes::ProcessTable, watch::is_alone};
 use crate::{
     config::AgentConfig,
     deployments::schemas::SchemaFile,
-    host_query::HostProblems,
     observe::{Answers, Observer, changes::ClusterView, events::EventLog, metrics::Metrics},
     workflows::Workflows,
 };
@@ -16,6 +15,7 @@ use odeon_convention::{ClusterStamp, ConventionHandle};
 use odeon_protocol::{
     Time,
     api::{DatabaseStatus, Health, HostRow, Problem, StateStore, Status, StoreStatus},
+    order::HostProblems,
 };
 use odeon_store::StateKeeper;
 use problems::ProblemAges;

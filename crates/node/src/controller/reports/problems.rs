@@ -3,11 +3,13 @@
 use super::{OwnHost, Reporter};
 use crate::{
     controller::processes::{ProcessTable, UnitState},
-    host_query::HostProblems,
     observe::Answers,
 };
 use odeon_cluster::problems::{self, FirstSeen, host, store};
-use odeon_protocol::api::{EventKind, Problem, ProblemKind, Severity, Status};
+use odeon_protocol::{
+    api::{EventKind, Problem, ProblemKind, Severity, Status},
+    order::HostProblems,
+};
 use odeon_sys::{
     clock::{unix_millis, unix_now},
     reserve,

@@ -1,16 +1,14 @@
 //! The state machine for the troupes that this agent keeps. It does no I/O.
 
 use super::events::{KeeperReply, MembersReply, Purpose, TroupeAction, TroupeEvent, Waiter};
-use crate::{
-    controller::{Here, Placement},
-    host_query::MemberSwap,
-};
+use crate::controller::{Here, Placement};
 use odeon_cluster::troupe::{Growth, IDLE_MEMBERS_WAIT, Keeper, KeptTroupe, Lookups, Replacements, START_BACKOFF};
 use odeon_protocol::{
     Address, Direct, NodeId, Reason, Serial, Time,
     api::TroupeRow,
     control::{Placed, Refusal, Signal},
     erase::CollectTree,
+    order::MemberSwap,
     peer::PeerReply,
 };
 use std::{collections::BTreeSet, mem, time::Duration};

@@ -10,7 +10,6 @@ use odeon_protocol::{
     peer::{PeerReply, PeerRequest},
 };
 use odeon_router::Why;
-use serde_json::json;
 
 fn unexpected(reply: &PeerReply) -> Refusal {
     Refusal::new(Reason::Protocol, format!("unexpected reply from the troupe's host: {reply:?}"))
@@ -96,10 +95,9 @@ impl Controller {
     }
 
     /// Lists the members of a troupe for a program that routes by key or broadcasts.
-    pub(in crate::controller) fn troupe_members(&mut self, troupe: Direct, reply: AdminReply) {
+    pub(in crate::controller) fn troupe_members(&mut self, troupe: Direct, reply: AdminReply<Vec<Direct>>) {
         if troupe.node == self.here.node {
-            let reply = move |members: Result<Vec<Direct>, Refusal>| reply(members.map(|members| json!(members)));
-            return self.on_troupe(TroupeEvent::ListMembers { troupe, reply: Box::new(reply) });
+            return self.on_troupe(TroupeEvent::ListMembers { troupe, reply });
         }
         let convention = self.parts.convention.clone();
         let is_member = convention.directory(|directory| directory.member(troupe.node).is_some());

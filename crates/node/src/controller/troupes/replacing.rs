@@ -1,16 +1,16 @@
 //! Carries out the decisions of [`Replacements`](odeon_cluster::troupe::Replacements).
 
-use crate::{
-    controller::{ActorRecord, Controller},
-    host_query::{HostQuery, MemberSwap},
-};
+use crate::controller::{ActorRecord, Controller};
 use odeon_cluster::{
     rollout::{Evacuate, RolloutEvent},
     troupe::ReplaceAction,
 };
-use odeon_protocol::{Address, ExitCause, Serial, WorkerId, control::Signal, peer::HostOrder};
+use odeon_protocol::{
+    Address, ExitCause, Serial, WorkerId,
+    control::Signal,
+    order::{self, MemberSwap},
+};
 use odeon_sys::clock::now;
-use serde_json::json;
 
 /// The side of the member's host.
 impl Controller {
@@ -71,14 +71,13 @@ impl Controller {
         let Some(troupe) = self.records.get(&serial).and_then(ActorRecord::troupe) else { return };
         let swap = MemberSwap { troupe, member: self.here.place(member), successor: self.here.place(serial) };
         let convention = self.parts.convention.clone();
-        let query = json!(HostQuery::ReplaceMember(swap)).to_string();
         self.begin(
-            async move { convention.order(troupe.node, HostOrder::Query(query)).await },
+            async move { convention.order(troupe.node, order::ReplaceMember(swap)).await },
             move |controller, answer| {
                 if controller.records.get(&serial).is_none() {
                     // The keeper may have heard of the exit before it knew the successor.
                     controller.child_exited(troupe, Address::Direct(swap.successor), ExitCause::Stopped);
-                } else if !answer.is_ok_and(|is_swapped| is_swapped == true) {
+                } else if answer != Ok(true) {
                     // A keeper that has refused adds a member when it needs one.
                     controller.signal(serial, &if_refused);
                 }

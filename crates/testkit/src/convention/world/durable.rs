@@ -23,7 +23,6 @@ impl ConventionWorld {
             host: host.clone(),
             timeout_ms: None,
             dry_run: false,
-            force: false,
             discard_unsaved: false,
         });
         self.put_for(500, &askers)?;

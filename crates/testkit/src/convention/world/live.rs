@@ -51,9 +51,7 @@ impl ConventionWorld {
             let host = format!("h{}", 1 + self.random.below(3));
             match self.random.below(12) {
                 0 => self.operate(OperatorCommand::Move { target: name.clone(), host, discard_unsaved: false }),
-                1 => {
-                    self.operate(OperatorCommand::Stop { target: name.clone(), forget: false, discard_unsaved: false })
-                }
+                1 => self.operate(OperatorCommand::Stop { target: name.clone(), discard_unsaved: false }),
                 _ => {}
             }
             for _ in 0..2 {
@@ -75,9 +73,8 @@ impl ConventionWorld {
             if self.now > until {
                 return Err(open);
             }
-            (0..NAMES).for_each(|key| {
-                self.operate(OperatorCommand::Stop { target: name_of(key), forget: false, discard_unsaved: false })
-            });
+            (0..NAMES)
+                .for_each(|key| self.operate(OperatorCommand::Stop { target: name_of(key), discard_unsaved: false }));
             self.idle_for(1000)?;
         }
         Ok(())

@@ -57,7 +57,6 @@ impl ConventionWorld {
             host: host.clone(),
             timeout_ms: None,
             dry_run: false,
-            force: false,
             discard_unsaved: false,
         });
         self.ask_all(2)?;

@@ -58,7 +58,7 @@ impl ConventionWorld {
         let host = format!("h{}", 1 + self.random.below(3));
         match self.random.chance(70) {
             true => self.operate(OperatorCommand::Move { target, host, discard_unsaved: false }),
-            false => self.operate(OperatorCommand::Stop { target, forget: false, discard_unsaved: false }),
+            false => self.operate(OperatorCommand::Stop { target, discard_unsaved: false }),
         }
         self.idle_for(after)
     }

@@ -52,7 +52,7 @@ impl ConventionWorld {
             let host = format!("h{}", 1 + self.random.below(3));
             match self.random.below(25) {
                 0 => self.operate(OperatorCommand::Move { target, host, discard_unsaved: false }),
-                1 => self.operate(OperatorCommand::Stop { target, forget: false, discard_unsaved: false }),
+                1 => self.operate(OperatorCommand::Stop { target, discard_unsaved: false }),
                 _ => {}
             }
             // A burst puts several deliveries to one receiver in flight.
