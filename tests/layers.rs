@@ -1,9 +1,19 @@
-//! Checks that the top-level modules of the agent's crates import only downwards, which means that they form no cycle.
+//! Checks that the top-level modules of the agent's crates and of `odeon` import only downwards, so that they form no cycle.
 
 use crate::tidy::{root, rust_files};
 use std::collections::{BTreeMap, BTreeSet};
 
-const CRATES: [&str; 5] = ["sys", "convention", "router", "store", "node"];
+const CRATES: [&str; 6] = ["sys", "convention", "router", "store", "node", "odeon"];
+
+/// The layers of `crates/odeon`, from the bottom. A module may use those of lower layers, but none of its own layer.
+const ODEON_LAYERS: [&[&str]; 6] = [
+    &["clock", "error"],
+    &["data"],
+    &["runtime"],
+    &["link", "local", "log"],
+    &["client", "testing", "web", "worker", "prelude"],
+    &["bench", "dynamic", "fuzz", "hidden", "simulation"],
+];
 
 /// For each top-level module, the others that it uses.
 type Imports = BTreeMap<String, BTreeSet<String>>;
@@ -77,17 +87,62 @@ fn in_cycles(mut imports: Imports) -> Imports {
     }
 }
 
-#[test]
-fn the_modules_of_the_agent_import_only_downwards() {
-    for name in CRATES {
-        let folder = format!("crates/{name}/src");
-        let relative =
-            |path: std::path::PathBuf| path.strip_prefix(root().join(&folder)).unwrap().display().to_string();
-        let files: Vec<_> = rust_files(&folder).into_iter().map(|(path, text)| (relative(path), text)).collect();
-        let imports = imports(&files);
-        assert!(imports.values().any(|used| !used.is_empty()) || name == "sys", "no imports were found in {folder}");
-        assert_eq!(in_cycles(imports), Imports::new(), "these modules of {folder} import each other");
+/// Returns the imports that do not lead to a lower layer.
+fn not_downwards(imports: &Imports, layers: &[&[&str]]) -> Vec<String> {
+    let layer_of = |module: &str| {
+        layers.iter().position(|layer| layer.contains(&module)).unwrap_or_else(|| panic!("`{module}` is in no layer"))
+    };
+    let mut found = Vec::new();
+    for (module, used) in imports {
+        let layer = layer_of(module);
+        // The other names are crates whose items the root exports.
+        let modules = used.iter().filter(|used| imports.contains_key(*used));
+        found.extend(modules.filter(|used| layer_of(used) >= layer).map(|used| format!("{module} uses {used}")));
     }
+    found
+}
+
+fn imports_of_crate(name: &str) -> Imports {
+    let folder = format!("crates/{name}/src");
+    let relative = |path: std::path::PathBuf| path.strip_prefix(root().join(&folder)).unwrap().display().to_string();
+    let files: Vec<_> = rust_files(&folder).into_iter().map(|(path, text)| (relative(path), text)).collect();
+    let imports = imports(&files);
+    assert!(imports.values().any(|used| !used.is_empty()) || name == "sys", "no imports were found in {folder}");
+    imports
+}
+
+#[test]
+fn the_modules_of_a_crate_form_no_cycle() {
+    for name in CRATES {
+        assert_eq!(
+            in_cycles(imports_of_crate(name)),
+            Imports::new(),
+            "these modules of crates/{name} import each other"
+        );
+    }
+}
+
+#[test]
+fn the_modules_of_odeon_import_only_from_lower_layers() {
+    assert_eq!(not_downwards(&imports_of_crate("odeon"), &ODEON_LAYERS), Vec::<String>::new());
+}
+
+#[test]
+fn an_import_within_a_layer_is_found() {
+    let files = [
+        (
+            "lib.rs",
+            "mod high;
+mod low;
+mod other;
+pub use library::Address;",
+        ),
+        ("high.rs", "use crate::{Address, low::Queue, other::Part};"),
+        ("low.rs", ""),
+        ("other.rs", "use crate::low::Queue;"),
+    ];
+    let imports = imports(&files.map(|(path, text)| (path.to_owned(), text.to_owned())));
+    assert_eq!(not_downwards(&imports, &[&["low"], &["high", "other"]]), ["high uses other"]);
 }
 
 #[test]

@@ -223,7 +223,7 @@ fn no_path_of_one_machine_is_written_down() {
 
 #[test]
 fn what_references_offer_themselves_is_no_handlers_name() {
-    let references = rust_files("crates/odeon/src/reference");
+    let references = rust_files("crates/odeon/src/runtime/reference");
     let of_actors = |(_, text): &(PathBuf, String)| Some(text.split_once("impl<A: Actor> ActorRef<A> {")?.1.to_owned());
     let own = references.iter().find_map(of_actors).unwrap();
     let (own, _) = own.split_once("\n}").unwrap();

@@ -16,7 +16,7 @@ _LATEST = datetime.max.replace(tzinfo=UTC) - EPOCH
 
 @dataclass(frozen=True)
 class Label:
-    """A field or variant. `Field` in `crates/odeon/src/dynamic/value/description.rs` explains the attributes."""
+    """A field or variant. `Field` in `crates/odeon/src/data/value/description.rs` explains the attributes."""
 
     name: str
     was: Sequence[str] = ()

@@ -6,7 +6,7 @@ use syn::{Field, parse_quote, spanned::Spanned};
 
 pub(crate) const SKIP_MISPLACED: &str = "`skip` must be on a named field of a struct";
 
-/// Collects the statements of `Schema::SKIPS`, `Schema::swap_skipped` and `Schema::list_tables` for one struct.
+/// Collects the statements of `Schema::SKIPS`, `Schema::swap_skipped` and `Schema::visit_tables` for one struct.
 #[derive(Default)]
 pub(crate) struct SkippedFields {
     skips: TokenStream,
@@ -37,7 +37,7 @@ impl SkippedFields {
         let schema = quote_spanned!(ty.span()=> <#ty as ::odeon::Schema>);
         self.skips.extend(quote! { #conditions let skips = skips | #schema::SKIPS; });
         self.swaps.extend(quote! { #conditions #schema::swap_skipped(&mut self.#name, &mut other.#name); });
-        self.tables.extend(quote! { #conditions #schema::list_tables(&self.#name, found); });
+        self.tables.extend(quote! { #conditions #schema::visit_tables(&self.#name, visit); });
     }
 
     /// Returns the items for `impl Schema`.
@@ -56,7 +56,7 @@ impl SkippedFields {
                 }
                 #[inline]
                 #[allow(unused_variables, deprecated, reason = "all fields may be conditional")]
-                fn list_tables(&self, found: &mut ::std::vec::Vec<::odeon::hidden::RawTable>) {
+                fn visit_tables(&self, visit: &mut dyn ::core::ops::FnMut(&dyn ::core::any::Any)) {
                     #tables
                 }
             }

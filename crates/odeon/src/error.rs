@@ -8,7 +8,7 @@
 //!   [`Error::from_wire`] reconstructs the error from these parts.
 
 use odeon_protocol::{ExitCause, Reason, control::Refusal};
-use std::{error::Error as StdError, fmt, sync::Arc};
+use std::{any::Any, error::Error as StdError, fmt, sync::Arc};
 
 /// The result type of Odeon's fallible operations.
 pub type Result<T = (), E = Error> = std::result::Result<T, E>;
@@ -402,6 +402,12 @@ pub fn chain(error: &(dyn StdError + 'static)) -> String {
         cause = error.source();
     }
     line
+}
+
+/// Returns the message of a panic.
+pub(crate) fn panic_text(panic: &(dyn Any + Send)) -> String {
+    let text = panic.downcast_ref::<&str>().map(|text| (*text).to_owned());
+    text.or_else(|| panic.downcast_ref::<String>().cloned()).unwrap_or_else(|| "a panic without a message".to_owned())
 }
 
 impl From<Refusal> for Error {

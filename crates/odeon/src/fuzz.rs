@@ -1,6 +1,6 @@
 //! Fuzz targets for this crate's decoders, which must not panic on any input. `tests/fuzz` calls them. They are not public API.
 
-use crate::{Json, json};
+use crate::{Json, data::json};
 use odeon_protocol::{
     control::{decode, encode},
     fuzz::Target,

@@ -1,32 +1,24 @@
 //! Items that the macro-generated code uses. They are not part of the public API and may change in any release.
 
 pub use crate::{
-    actor::marker,
-    core::workflow::Transaction,
-    json::renaming::{RenamedFields, Renaming},
-    key::{KeyProbe, ViaFromKey, WithoutFromKey},
-    reference::RawRef,
-    schema::Fingerprint,
-    shape::{FieldDefault, ShapeParts, ShapeWriter},
-    table::RawTable,
-    task::{TaskOptions, TaskOutput, TaskValue},
+    data::{
+        json::renaming::{RenamedFields, Renaming},
+        key::{KeyProbe, ViaFromKey, WithoutFromKey},
+        schema::Fingerprint,
+        shape::{FieldDefault, ShapeParts, ShapeWriter},
+    },
+    runtime::{
+        actor::{AsyncHooks, marker},
+        core::workflow::Transaction,
+        reference::RawRef,
+        task::{TaskOptions, TaskOutput, TaskValue},
+    },
 };
 pub use odeon_cluster::workflow::tasks::AttemptResult;
 pub use odeon_protocol::hash::fnv1a;
 pub use serde;
 
 use crate::error::{Error, Result};
-
-/// Lists which hooks of an actor type may await. See [`Handler::AWAITS`](crate::Handler::AWAITS).
-#[derive(Clone, Copy, Debug)]
-pub struct AsyncHooks {
-    /// Whether `stopping` may await.
-    pub stopping: bool,
-    /// Whether `returned` may await.
-    pub returned: bool,
-    /// Whether `child_exited` may await.
-    pub child_exited: bool,
-}
 
 /// Checks that an actor's messages have distinct names, because only the name identifies a message between processes.
 ///

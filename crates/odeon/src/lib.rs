@@ -52,78 +52,70 @@
 // The macros generate `::odeon::…` paths, which must also resolve inside this crate.
 extern crate self as odeon;
 
-mod actor;
-mod backend;
-#[cfg(feature = "bench")]
-#[doc(hidden)]
-pub mod bench;
-pub mod client;
-mod context;
-mod core;
-#[doc(hidden)]
-pub mod dynamic;
+// The layers, from the bottom. `tests/layers.rs` checks that each module imports only from the layers below it.
+mod clock;
 mod error;
-#[cfg(feature = "simulation")]
-#[doc(hidden)]
-pub mod fuzz;
-#[doc(hidden)]
-pub mod hidden;
-mod job;
-mod json;
-mod key;
-#[cfg(any(feature = "chrono", feature = "jiff", feature = "time", feature = "uuid"))]
-mod libraries;
+
+mod data;
+
+mod runtime;
+
 mod link;
-mod live;
 mod local;
 #[doc(hidden)]
 pub mod log;
-mod message;
-mod reference;
-mod retry;
-mod schema;
-mod sending;
-mod shape;
-#[cfg(any(test, feature = "simulation"))]
-#[doc(hidden)]
-pub mod simulation;
-mod state;
-mod supervision;
-mod system;
-mod table;
-mod task;
+
+pub mod client;
+pub mod prelude;
 pub mod testing;
 #[cfg(feature = "axum")]
 pub mod web;
 mod worker;
 
-pub mod prelude;
+#[cfg(feature = "bench")]
+#[doc(hidden)]
+pub mod bench;
+#[doc(hidden)]
+pub mod dynamic;
+#[cfg(feature = "simulation")]
+#[doc(hidden)]
+pub mod fuzz;
+#[doc(hidden)]
+pub mod hidden;
+#[cfg(any(test, feature = "simulation"))]
+#[doc(hidden)]
+pub mod simulation;
 
-pub use actor::{Actor, Calls, Deferred, Forwarded, Handler, HandlerTable, IntoOutcome, Outcome, Reply};
-pub use context::{Context, Timer};
-pub use core::ReplyTo;
-pub use error::{AskError, Error, Result, TellError, chain};
-pub use json::Json;
-pub use key::FromKey;
-pub use live::{
-    Inbox, Members, Missed, Reachable, ReplyStream, StreamSender, Subscription, Terminated, Topic, Unreachable, Watch,
+pub use data::{
+    json::Json,
+    key::FromKey,
+    message::Message,
+    schema::{Fingerprint, Schema},
+    shape::ShapeWriter,
 };
-pub use message::Message;
+pub use error::{AskError, Error, Result, TellError, chain};
 pub use odeon_macros::{actor, data, message};
 pub use odeon_protocol::{Address, DeadLetter, ExitCause, Reason, frame::Codec};
-pub use reference::{ActorRef, Recipient};
-pub use retry::Retry;
-pub use schema::{Fingerprint, Schema};
-pub use sending::{Ask, Call, Tell};
-pub use shape::ShapeWriter;
-pub use state::{Durable, Keepable};
-pub use supervision::{ChildExited, OnStop, Options, Restart, Returned, Troupe};
-pub use system::{
-    Capability, Create, Creation, DeadLetters, Deploy, Deployed, Host, HostChange, Hosts, Keys, ReturnedMessages,
-    Rollout, States, Stats, System,
+pub use runtime::{
+    actor::{Actor, Calls, Deferred, Forwarded, Handler, HandlerTable, IntoOutcome, Outcome, Reply},
+    context::{Context, Timer},
+    core::ReplyTo,
+    live::{
+        Inbox, Members, Missed, Reachable, ReplyStream, StreamSender, Subscription, Terminated, Topic, Unreachable,
+        Watch,
+    },
+    reference::{ActorRef, Recipient},
+    retry::Retry,
+    sending::{Ask, Call, Tell},
+    state::{Durable, Keepable},
+    supervision::{ChildExited, OnStop, Options, Restart, Returned, Troupe},
+    system::{
+        Capability, Create, Creation, DeadLetters, Deploy, Deployed, Host, HostChange, Hosts, Keys, ReturnedMessages,
+        Rollout, States, Stats, System,
+    },
+    table::{Rows, Table, TableKey},
+    task::{Task, TaskFailed, TaskHandler},
 };
-pub use table::{Rows, Table, TableKey};
-pub use task::{Task, TaskFailed, TaskHandler};
 pub use worker::Worker;
 
 /// Compiles the examples in the README, the book and the macro documentation as doctests.

@@ -213,5 +213,5 @@ impl Admin {
 }
 
 fn no_agent(path: &Path, error: &io::Error) -> Failure {
-    Failure { reason: Reason::Unreachable, text: super::no_agent(path, error), may_have_run: false }
+    Failure { reason: Reason::Unreachable, text: crate::link::thread::no_agent(path, error), may_have_run: false }
 }

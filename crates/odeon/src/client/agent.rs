@@ -1,6 +1,6 @@
 //! Where a client finds its agent.
 
-use crate::{backend::BoxFuture, error::Result, link::thread::AgentDial};
+use crate::{error::Result, link::thread::AgentDial, runtime::backend::BoxFuture};
 use std::path::PathBuf;
 
 /// See the module documentation.

@@ -2,15 +2,17 @@
 
 use super::{agent::AgentLocation, rejoin::Rejoining, socket_path};
 use crate::{
-    core::current,
     error::Result,
     link::{
         backend::LinkBackend,
         handshake::hello,
+        system_of,
         thread::{AgentDial, greet},
     },
-    system::{System, SystemConfig},
-    worker::system_of,
+    runtime::{
+        core::current,
+        system::{System, SystemConfig},
+    },
 };
 use odeon_protocol::{control::Role, erase::boxed};
 use odeon_transport::socket::Socket;

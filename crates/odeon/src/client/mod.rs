@@ -4,20 +4,16 @@ mod admin;
 mod agent;
 mod connect;
 mod rejoin;
-mod states;
 
-use std::{
-    env, io,
-    path::{Path, PathBuf},
-};
+use std::{env, path::PathBuf};
 
 #[doc(hidden)]
 pub use crate::local::stopped::{StoppedFolder, StoredActor};
 #[doc(hidden)]
+pub use crate::runtime::state::json::{state_from_json, state_to_json};
+#[doc(hidden)]
 pub use admin::JsonAnswer;
 pub use admin::{Admin, Failure};
-#[doc(hidden)]
-pub use states::{state_from_json, state_to_json};
 
 /// Returns the path of the socket of this host's agent.
 ///
@@ -38,22 +34,4 @@ pub fn state_directory() -> Option<PathBuf> {
     let set = |name| env::var_os(name).filter(|path| !path.is_empty()).map(PathBuf::from);
     let state = set("XDG_STATE_HOME").or_else(|| Some(set("HOME")?.join(".local/state")))?;
     Some(state.join("odeon"))
-}
-
-/// Returns the error text for a failed connection to the agent's socket.
-pub(crate) fn no_agent(path: &Path, error: &io::Error) -> String {
-    let path = path.display();
-    match error.kind() {
-        // An agent is probably running. Do not suggest starting another one, because that would form a second cluster.
-        io::ErrorKind::PermissionDenied => {
-            format!(
-                "this user cannot access the agent's socket {path}: {error}. Run the program as root or as the \
-                 agent's user"
-            )
-        }
-        _ => format!(
-            "no agent is listening at {path}: {error}. Start one with `odeon agent`, or set ODEON_AGENT to the \
-             path of its socket"
-        ),
-    }
 }

@@ -7,11 +7,6 @@
 
 use super::agent::AgentLocation;
 use crate::{
-    backend::{
-        Agent, BoxFuture, Figures, FoundActor, ListedState, Messaging, Names, OutgoingAnswer, OutgoingMessage,
-        SendOutcome, States,
-    },
-    core::{AnyCell, Envelope, envelope::MessageTable, reply::AnySlot, saves::SaveReceipt},
     error::Error,
     link::{
         Link, LinkState,
@@ -19,7 +14,14 @@ use crate::{
         handshake::hello,
         thread::{Greeted, greet},
     },
-    system::SystemInner,
+    runtime::{
+        backend::{
+            Agent, BoxFuture, Figures, FoundActor, ListedState, Messaging, Names, OutgoingAnswer, OutgoingMessage,
+            SendOutcome, States,
+        },
+        core::{AnyCell, Envelope, envelope::MessageTable, reply::AnySlot, saves::SaveReceipt},
+        system::SystemInner,
+    },
 };
 use odeon_protocol::{
     Address, Backoff, DeadLetter, Direct, ExitCause, Serial,

@@ -1,20 +1,23 @@
 //! The Rust actor that stands for every dynamic one. It passes messages and hooks to an [`Instance`].
 
 use super::{
-    ActorContext, DynamicClass, DynamicMessage, FieldValue, MessageType, ReturnedMessage, Scope, TracedFailure, Value,
+    ActorContext, Factory, FieldValue, ReturnedMessage, Scope,
     deferred::OpenReplies,
     scope::{Handover, Turn},
     transaction::Checkpoint,
 };
 use crate::{
-    actor::{Actor, Handler, HandlerTable, Outcome},
-    context::{Context, untyped},
-    core::{AnyCell, cell::Head, current, workflow::transaction},
+    data::{schema::Schema, traceback::TracedFailure, value::Value},
     error::{Error, Result},
-    live::runtime_actor::NoCalls,
-    schema::Schema,
-    supervision::{ChildExited, Returned},
-    table::RawTable,
+    runtime::{
+        actor::{Actor, Handler, HandlerTable, Outcome},
+        binding::{DynamicClass, DynamicMessage, MessageType},
+        context::{Context, untyped},
+        core::{AnyCell, cell::Head, current, workflow::transaction},
+        live::runtime_actor::NoCalls,
+        supervision::{ChildExited, Returned},
+        table::RawTable,
+    },
 };
 use odeon_protocol::FailureDetail;
 use std::{any::Any, future::poll_fn, panic::resume_unwind, pin::Pin, sync::Arc};
@@ -211,7 +214,8 @@ impl Actor for DynamicActor {
     async fn start(args: Value, ctx: &mut Context<Self>) -> Result<Self> {
         let class = DynamicClass::of(ctx.cell().head().kind);
         let context = ActorContext::new(ctx.cell().shared_any());
-        let instance = (class.factory)(context.clone()).map_err(Error::other)?;
+        let factory: &Factory = class.factory.downcast_ref().expect("a dynamic type has a factory");
+        let instance = factory(context.clone()).map_err(Error::other)?;
         context.set_instance(&instance);
         let actor = Self { instance, context: Some(context), open_replies: OpenReplies::default() };
         let json = if let Value::FromJson(.., json) = &args { Some(json.clone()) } else { None };

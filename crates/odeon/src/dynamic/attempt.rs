@@ -1,7 +1,10 @@
 //! Hands the attempts of durable tasks to the interpreter, which fetches them because no thread of the runtime may call it.
 
-use super::{ActorContext, DynamicMessage, DynamicSystem, MessageType, Scope};
-use crate::task::{Task, TaskKind, TaskOptions};
+use super::{ActorContext, DynamicSystem, Scope, binding::SystemBinding};
+use crate::runtime::{
+    binding::{DynamicMessage, MessageType},
+    task::{Task, TaskKind, TaskOptions},
+};
 use odeon_cluster::workflow::tasks::{AttemptError, AttemptResult, ErrorKind};
 use parking_lot::Mutex;
 use std::sync::Arc;
@@ -55,7 +58,7 @@ impl DynamicAttempt {
 }
 
 /// The attempts that the interpreter has not fetched yet, or has not finished.
-pub(crate) struct AttemptQueue {
+pub(super) struct AttemptQueue {
     sender: mpsc::Sender<DynamicAttempt>,
     receiver: tokio::sync::Mutex<mpsc::Receiver<DynamicAttempt>>,
     /// Each attempt holds it for reading, from when it is fetched until it has cleaned up.
@@ -64,7 +67,7 @@ pub(crate) struct AttemptQueue {
 
 impl AttemptQueue {
     /// Waits until the interpreter has finished the attempts that it has fetched.
-    pub(crate) async fn cleaned_up(&self) {
+    pub(super) async fn cleaned_up(&self) {
         drop(self.running.write().await);
     }
 }
@@ -79,7 +82,7 @@ impl Default for AttemptQueue {
 impl DynamicSystem {
     /// Waits for the next attempt that has to run.
     pub async fn next_attempt(self) -> Option<DynamicAttempt> {
-        let queue = &*self.0.inner.tasks.for_interpreter;
+        let queue = &SystemBinding::install(&self.0.inner).attempts;
         let attempt = queue.receiver.lock().await.recv().await?;
         *attempt.running.lock() = queue.running.clone().try_read_owned().ok();
         Some(attempt)
@@ -117,6 +120,6 @@ async fn run(function: usize, input: Vec<u8>, task: Task) -> AttemptResult {
     let scope = Scope::new(context.0.clone(), None);
     let system = task.0.system.clone();
     let attempt = DynamicAttempt { function, input, task, scope, result, running: Mutex::default() };
-    drop(system.tasks.for_interpreter.sender.send(attempt).await);
+    drop(SystemBinding::install(&system).attempts.sender.send(attempt).await);
     finished.recv().await.ok_or_else(abandoned)?
 }

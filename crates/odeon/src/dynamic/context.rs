@@ -3,26 +3,29 @@
 #![expect(missing_docs, reason = "`Context` documents the methods of the same names")]
 
 use super::{
-    DeferredReply, DynamicActor, DynamicMessage, Instance, MessageType, Reference, Scope, Value,
+    DeferredReply, DynamicActor, Instance, Reference, Scope,
+    binding::SystemBinding,
     scope::{Cleanup, Handover, Turn},
     task_changes::TaskChanges,
 };
 use crate::{
-    context::untyped,
-    core::{
-        AnyCell, MessageOrigin,
-        cell::Head,
-        clock,
-        pipe::Pipe,
-        saves::{ActorSaves, SavePoint, sends},
-        timers,
-        types::unsupported,
-        workflow::{self, Change},
-    },
+    clock,
+    data::{message::Message, shape::WrittenAs, value::Value},
     error::{Error, Result},
-    live::{Terminated, topic, watch},
-    message::Message,
-    shape::WrittenAs,
+    runtime::{
+        binding::{DynamicMessage, MessageType},
+        context::untyped,
+        core::{
+            AnyCell, MessageOrigin,
+            cell::Head,
+            pipe::Pipe,
+            saves::{ActorSaves, SavePoint, sends},
+            timers,
+            types::unsupported,
+            workflow::{self, Change},
+        },
+        live::{Terminated, topic, watch},
+    },
 };
 use odeon_cluster::workflow::{after, millis, task_type_id};
 use odeon_protocol::{Address, frame::Codec, limits::ATTEMPT_CLEANUP};
@@ -61,6 +64,8 @@ impl ActorContext {
     }
 
     fn with(task_changes: Option<Arc<TaskChanges>>, cleanup: Duration, cell: Arc<dyn AnyCell>) -> Self {
+        // Every scope needs a context, so the runtime can see the scopes from the first one on.
+        SystemBinding::install(&cell.head().system);
         let epoch = cell.head().instance_epoch();
         Self(Arc::new(Life {
             task_changes,

@@ -1,9 +1,14 @@
 //! The deferred replies of a dynamic actor.
 
-use super::{ActorContext, MessageType, Scope, Value};
+use super::{ActorContext, Scope};
 use crate::{
-    core::{ReplyHandle, ReplyTo, cell, clock, current, reply::LocalSlot, saves::SAVE_DUE},
+    clock,
+    data::value::Value,
     error::{Error, Result},
+    runtime::{
+        binding::MessageType,
+        core::{ReplyHandle, ReplyTo, cell, current, reply::LocalSlot, saves::SAVE_DUE},
+    },
 };
 use parking_lot::Mutex;
 use std::{

@@ -1,27 +1,22 @@
 //! Actor types that are defined at run time.
 
-use super::{ActorContext, AsyncHooks, DynamicTask, Instance, MessageType, StateDefinition, Type, Value, ValueType};
+use super::{ActorContext, DynamicActor, DynamicTask, Instance, StateDefinition};
 use crate::{
-    core::ActorType,
-    error::{Error, Result},
-    key::check_spelling,
-    shape::{Plain, Shape, WrittenAs},
-    supervision::Options,
+    data::value::ValueType,
+    error::Result,
+    runtime::{
+        actor::AsyncHooks,
+        binding::{DynamicClass, DynamicHandler, FinishArgs},
+        core::{ActorType, types::DynamicParts},
+        supervision::Options,
+    },
 };
 use odeon_cluster::requirement::Requirement;
-use odeon_protocol::{
-    control::WireCodec,
-    frame::{Codec, UnknownFields},
-    rollout::KEY_REJECTED,
-    shape::split_args,
-};
+use odeon_protocol::control::OnStop;
 use std::{fmt, sync::Arc};
 
 /// Creates an instance, which then gets [`Event::Start`](super::Event::Start).
 pub type Factory = Box<dyn Fn(ActorContext) -> Result<Arc<dyn Instance>, String> + Send + Sync>;
-
-/// Takes arguments as postcard and the JSON from which they were read, and runs the program's validation on them.
-pub type FinishArgs = Box<dyn Fn(Vec<u8>, &[u8]) -> Result<Vec<u8>, String> + Send + Sync>;
 
 /// The equivalent of a type with `#[actor]`.
 pub struct ActorDefinition {
@@ -51,21 +46,39 @@ pub struct ActorDefinition {
     pub factory: Factory,
 }
 
+impl ActorDefinition {
+    fn into_parts(mut self) -> DynamicParts {
+        // A renamed type keeps its oldest name, because that is a part of its global names.
+        let (name, aliases) = match self.former_names.split_first() {
+            Some((oldest, later)) => (*oldest, &*[&[self.name], later].concat().leak()),
+            None => (self.name, &[][..]),
+        };
+        if self.state.is_some() {
+            self.options.on_stop = OnStop::Dormant;
+        }
+        DynamicParts {
+            name,
+            aliases,
+            options: self.options,
+            async_hooks: self.async_hooks,
+            has_returned_hook: self.has_returned_hook,
+            class: DynamicClass {
+                args: self.args,
+                parameters: self.parameters,
+                finish_args: self.finish_args,
+                factory: Box::new(self.factory),
+            },
+            durable: self.state.map(StateDefinition::into_durable),
+            tasks: self.tasks.into_iter().map(Into::into).collect(),
+            handlers: self.handlers,
+        }
+    }
+}
+
 impl fmt::Debug for ActorDefinition {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(self.name)
     }
-}
-
-/// A message that an actor type handles.
-#[derive(Debug)]
-pub struct DynamicHandler {
-    /// The message.
-    pub message: &'static MessageType,
-    /// See [`Handler::READS`](crate::Handler::READS).
-    pub reads: bool,
-    /// See [`Handler::AWAITS`](crate::Handler::AWAITS).
-    pub awaits: bool,
 }
 
 /// An actor type.
@@ -78,81 +91,6 @@ impl DynamicType {
         if !definition.options.requires.is_empty() {
             definition.options.requires.parse::<Requirement>().map_err(|error| error.to_string())?;
         }
-        Ok(Self(ActorType::dynamic(definition)))
-    }
-}
-
-/// The part of an [`ActorType`] that only dynamic types have.
-pub(crate) struct DynamicClass {
-    pub(crate) args: &'static ValueType,
-    pub(crate) parameters: Vec<String>,
-    pub(crate) finish_args: FinishArgs,
-    pub(crate) factory: Factory,
-}
-
-/// Why a key cannot be converted into an actor's arguments.
-#[derive(Debug, thiserror::Error)]
-enum KeyError {
-    #[error("its arguments cannot be built from a key, so create the actor first")]
-    Unsupported,
-    #[error("the key {key:?} is not valid for {type_name}")]
-    Invalid { key: String, type_name: &'static str },
-    #[error(transparent)]
-    Spelling(Error),
-}
-
-impl DynamicClass {
-    pub(crate) fn of(kind: &ActorType) -> &Self {
-        kind.dynamic.as_ref().expect("a dynamic actor has a dynamic type")
-    }
-
-    /// Converts a client's JSON to postcard.
-    pub(crate) fn convert_args(&self, json: &[u8]) -> Result<Vec<u8>> {
-        let bytes = self.args.read_json(json, UnknownFields::RefuseMisspelled)?;
-        (self.finish_args)(bytes, json).map_err(|text| Error::Decode { text, may_have_run: false })
-    }
-
-    pub(crate) fn read_args(&self, type_name: &str, codec: WireCodec, args: &[u8]) -> Result<Value> {
-        let bytes = match codec {
-            WireCodec::Json => {
-                return Ok(Value::FromJson(
-                    self.args,
-                    self.args.read_stored_json(args, UnknownFields::Ignore)?,
-                    args.into(),
-                ));
-            }
-            WireCodec::Key => self.read_key(&String::from_utf8_lossy(args)).map_err(|why| {
-                Error::StartFailed(format!("{type_name}/{}: {KEY_REJECTED}: {why}", String::from_utf8_lossy(args)))
-            })?,
-            WireCodec::Postcard => {
-                let (shape, value) = split_args(args);
-                // Empty arguments are stored without a shape. The fingerprint only has to differ from the type's own.
-                let shape = shape.and_then(Shape::read).or(value.is_empty().then_some(Shape::Plain(Plain::Unit)));
-                let own = WrittenAs::own(Codec::Postcard);
-                self.args
-                    .read(&shape.map_or(own, |shape| WrittenAs::shaped(!self.args.fingerprint, Some(shape))), value)?
-            }
-        };
-        Ok(Value::Typed(self.args, bytes))
-    }
-
-    fn read_key(&self, key: &str) -> Result<Vec<u8>, KeyError> {
-        let json = match &self.args.ty {
-            ty if ty.is_unit() => return Ok(Vec::new()),
-            Type::Plain(Plain::Text) | Type::Parsed(_) | Type::Uuid => serde_json::Value::from(key).to_string(),
-            Type::Plain(_) | Type::Restricted(..) => key.to_owned(),
-            _ => return Err(KeyError::Unsupported),
-        };
-        // Another spelling of the same value would name a different actor.
-        let is_canonical = |bytes: &Vec<u8>| self.args.write_json(bytes).is_ok_and(|again| again == json.as_bytes());
-        let bytes = self.args.read_json(json.as_bytes(), UnknownFields::Refuse).ok().filter(is_canonical);
-        let bytes = bytes.ok_or_else(|| KeyError::Invalid { key: key.to_owned(), type_name: self.args.name })?;
-        // These types are stored as the text that was read, so the test above accepts every spelling.
-        if let Type::Parsed(format) = self.args.ty
-            && let Some(canonical) = format.canonical(key)
-        {
-            check_spelling(key, &canonical).map_err(KeyError::Spelling)?;
-        }
-        Ok(bytes)
+        Ok(Self(ActorType::dynamic::<DynamicActor>(definition.into_parts())))
     }
 }

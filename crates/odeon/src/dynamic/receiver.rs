@@ -1,15 +1,19 @@
 //! Inboxes and subscriptions, through which code outside of actors receives dynamic messages.
 
-use super::{DynamicHandler, DynamicMessage, DynamicSystem, MessageType, Reference, Value};
+use super::{DynamicSystem, Reference};
 use crate::{
-    actor::{Actor, Handler, HandlerTable, Outcome},
-    context::Context,
-    core::{ActorType, activity::inspect},
+    data::value::Value,
     error::{Error, Result},
-    live::{
-        Subscription,
-        inbox::{pass_on, poll_inbox},
-        runtime_actor::{self, INBOX_TYPE, NoCalls, Prebuilt},
+    runtime::{
+        actor::{Actor, Handler, HandlerTable, Outcome},
+        binding::{DynamicHandler, DynamicMessage, MessageType},
+        context::Context,
+        core::{ActorType, activity::inspect},
+        live::{
+            Subscription,
+            inbox::{pass_on, poll_inbox},
+            runtime_actor::{self, INBOX_TYPE, NoCalls, Prebuilt},
+        },
     },
 };
 use odeon_protocol::{Address, limits::INBOX_MESSAGES};

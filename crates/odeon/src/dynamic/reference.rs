@@ -1,13 +1,16 @@
 //! Sends dynamic messages.
 
-use super::{DynamicActor, DynamicMessage, Scope};
+use super::{DynamicActor, Scope};
 use crate::{
-    core::{current, saves::sends},
     error::{Error, Result, TellError},
-    live::Members,
-    reference::RawRef,
-    retry,
-    sending::{Ask, Tell},
+    runtime::{
+        binding::DynamicMessage,
+        core::{current, saves::sends},
+        live::Members,
+        reference::RawRef,
+        retry,
+        sending::{Ask, Tell},
+    },
 };
 use odeon_protocol::Address;
 use std::{sync::Arc, time::Duration};

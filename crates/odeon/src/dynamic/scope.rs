@@ -6,12 +6,16 @@
 //! - **DY-3.** Only the runner accesses the current message. Steps get a copy of its metadata, and the runner forwards or defers for them
 //!   when the handler has finished.
 
-use super::{ActorContext, DeferredReply, DynamicMessage, MessageType, Reference};
+use super::{ActorContext, DeferredReply, Reference};
 use crate::{
-    context::untyped,
-    core::{cell::Head, clock, current, gate::Acting, reply::AskFacts, saves::sends::SenderRole},
+    clock,
     error::{Error, Result},
-    system::SystemInner,
+    runtime::{
+        binding::{DynamicMessage, MessageType},
+        context::untyped,
+        core::{cell::Head, current, gate::Acting, reply::AskFacts, saves::sends::SenderRole},
+        system::SystemInner,
+    },
 };
 use odeon_protocol::{Address, erase::boxed, limits::HANDLER_BLOCKS};
 use parking_lot::Mutex;
@@ -284,7 +288,7 @@ impl Drop for TaskGuard {
 }
 
 /// Returns the part of this actor that the thread is running, if it is a dynamic actor.
-pub(crate) fn sender_role(head: &Head) -> Option<SenderRole> {
+pub(super) fn sender_role(head: &Head) -> Option<SenderRole> {
     CURRENT.with_borrow(|scope| {
         let scope = scope.as_ref().filter(|scope| std::ptr::eq(scope.actor.head(), head))?;
         Some(match scope.actor.task_changes() {
@@ -296,7 +300,7 @@ pub(crate) fn sender_role(head: &Head) -> Option<SenderRole> {
 }
 
 /// Makes an ask from a step of a dynamic handler inherit the handler's deadline, trace and waiting callers.
-pub(crate) fn as_handler(system: &Arc<SystemInner>, facts: AskFacts) -> AskFacts {
+pub(super) fn as_handler(system: &Arc<SystemInner>, facts: AskFacts) -> AskFacts {
     CURRENT.with_borrow(|scope| {
         let scope = scope.as_ref().filter(|scope| Arc::ptr_eq(&scope.actor.head().system, system));
         let Some(turn) = scope.and_then(Scope::turn) else { return facts };

@@ -1,12 +1,16 @@
 //! Saves and loads a dynamic actor, in the same format as a Rust one.
 
-use super::{DynamicActor, DynamicSystem, DynamicType, Instance, ValueType};
+use super::{DynamicActor, DynamicSystem, DynamicType, Instance};
 use crate::{
+    data::{shape::ShapeWriter, value::ValueType},
     error::{Error, Result},
-    shape::ShapeWriter,
-    state::{ErasedDurable, LoadError, Loading, SavedField, StateAccess, StateLayout, TryLoad, actor_ref, unreadable},
-    system::SavedStates,
-    table::RawTable,
+    runtime::{
+        state::{
+            ErasedDurable, LoadError, Loading, SavedField, StateAccess, StateLayout, TryLoad, actor_ref, unreadable,
+        },
+        system::SavedStates,
+        table::RawTable,
+    },
 };
 use odeon_protocol::shape::{HiddenFields, StateSchema, append_field, notes_field};
 use std::{any::Any, collections::BTreeMap, sync::Arc, time::Duration};

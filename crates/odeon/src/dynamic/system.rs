@@ -2,16 +2,18 @@
 
 #![expect(missing_docs, reason = "`System` and `Creation` document the items of the same names")]
 
-use super::{
-    ActorContext, DynamicActor, DynamicClass, DynamicMessage, DynamicType, HostedRunner, Reference, Scope,
-    TroupeMembers, Value,
-};
+use super::{ActorContext, DynamicActor, DynamicType, Reference, Scope, TroupeMembers};
 use crate::{
+    data::value::Value,
     error::Result,
-    live::{Members, topic::TopicHub},
-    reference::{ActorRef, RawRef},
-    supervision::OnStop,
-    system::{Creation, Keys, ReturnedMessages, System, end_all},
+    runtime::{
+        binding::{DynamicClass, DynamicMessage},
+        core::scheduler::HostedRunner,
+        live::{Members, topic::TopicHub},
+        reference::{ActorRef, RawRef},
+        supervision::OnStop,
+        system::{Creation, Keys, ReturnedMessages, System, end_all},
+    },
     testing::TestSystem,
 };
 use odeon_protocol::Address;
@@ -38,7 +40,7 @@ impl DynamicSystem {
     /// Returns the system of the actor whose code is running.
     #[must_use]
     pub fn current() -> Option<Self> {
-        crate::core::current::system().map(|inner| Self(System { inner }))
+        crate::runtime::core::current::system().map(|inner| Self(System { inner }))
     }
 
     /// Creates a standalone system that wakes an event loop when its actors are ready to run.

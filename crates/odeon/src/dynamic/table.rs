@@ -1,9 +1,9 @@
 //! Reads and changes a table whose types are known only at run time. Keys and values are postcard of those types.
 
-use super::ValueType;
 use crate::{
+    data::value::ValueType,
     error::Result,
-    table::{RawRange, RawTable, TableFormat},
+    runtime::table::{RawRange, RawTable, TableFormat},
 };
 use odeon_cluster::table::{Key, KeyRange, Row};
 

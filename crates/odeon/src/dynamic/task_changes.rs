@@ -7,11 +7,13 @@
 //! The interpreter's lock keeps this code from running at the same time as the runner.
 
 use super::{Instance, transaction::Checkpoint};
-use crate::core::{
-    AnyCell,
-    cell::{self, Head},
+use crate::{
     clock,
-    saves::{SAVE_DUE, alarm},
+    runtime::core::{
+        AnyCell,
+        cell::{self, Head},
+        saves::{SAVE_DUE, alarm},
+    },
 };
 use parking_lot::Mutex;
 use std::{

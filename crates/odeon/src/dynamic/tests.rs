@@ -1,7 +1,7 @@
 //! Runs a dynamic actor on a hosted scheduler, with the test's thread as the event loop. `python/tests` covers the rest.
 
 use super::*;
-use crate::{Address, Error, Options, core::clock};
+use crate::{Address, Error, Options, clock};
 use parking_lot::Mutex;
 use std::{
     sync::Arc,
@@ -139,4 +139,10 @@ async fn a_killed_instance_cleans_up_unless_its_lease_has_lapsed() {
         }
     })
     .await;
+}
+
+#[test]
+fn a_reference_is_serialized_like_a_recipient() {
+    let recipient: crate::Recipient<crate::Missed> = serde_json::from_str(r#""a/b""#).unwrap();
+    crate::data::value::tests::assert_twin(&recipient, Type::Reference);
 }

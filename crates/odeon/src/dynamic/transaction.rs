@@ -5,8 +5,9 @@
 
 use super::{FieldValue, Instance, Restore};
 use crate::{
-    core::{cell::Head, wire::caught},
+    data::wire::caught,
     error::{Error, Result},
+    runtime::core::cell::Head,
 };
 use bytes::Bytes;
 use odeon_protocol::shape::{SavedField, notes_of};

@@ -3,7 +3,7 @@
 //! Work that takes time in proportion to the number of actors runs on a thread for blocking calls, so that it delays no message.
 
 use super::Link;
-use crate::{
+use crate::runtime::{
     core::{
         activity::{inspect, stuck::BusyActors},
         current, grace, unsaved,

@@ -1,6 +1,9 @@
 //! The pending asks that this process has sent to other processes.
 
-use crate::core::{clock, reply::AnySlot, spin::SpinLock};
+use crate::{
+    clock,
+    runtime::core::{reply::AnySlot, spin::SpinLock},
+};
 use odeon_protocol::{
     fast_hash::CountingHash,
     limits::{ASKS_MAX, COMES_BACK_FOR},
@@ -102,9 +105,9 @@ impl PendingAsks {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::core::{
+    use crate::{
         clock,
-        reply::{AskFacts, LocalSlot},
+        runtime::core::reply::{AskFacts, LocalSlot},
     };
     use odeon_protocol::Direct;
     use std::task::Waker;

@@ -2,7 +2,7 @@
 //!
 //! The asker comes first. The receiver uses the chain to detect ask cycles.
 
-use crate::core::reply::{AskFacts, Chain};
+use crate::runtime::core::reply::{AskFacts, Chain};
 use odeon_protocol::{Boot, Direct, NodeId, Serial};
 use std::sync::Arc;
 

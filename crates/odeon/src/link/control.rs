@@ -6,16 +6,18 @@ use super::{
     names::NameCache,
 };
 use crate::{
-    core::{
-        ActorType, AnyCell, MessageOrigin,
-        cell::{self, Birth, Extra, HeldName},
-        handoff,
-        run::{self, RELEASE, Reactivation},
-        saves::SaveReceipt,
-    },
     error::Error,
-    supervision::{ChildExited, Returned, ReturnedBody},
-    system::{ServicePhase, SystemInner},
+    runtime::{
+        core::{
+            ActorType, AnyCell, MessageOrigin,
+            cell::{self, Birth, Extra, HeldName},
+            handoff,
+            run::{self, RELEASE, Reactivation},
+            saves::SaveReceipt,
+        },
+        supervision::{ChildExited, Returned, ReturnedBody},
+        system::{ServicePhase, SystemInner},
+    },
 };
 use odeon_protocol::{
     Address, Direct, ExitCause, Reason, Serial,
@@ -244,8 +246,11 @@ impl Link {
         }
         if let Some(cell) = &cell {
             // The error is ignored because a parent that has stopped does not need the notification.
-            let _ =
-                cell::push(cell, crate::core::MailboxEntry::ChildExited(Box::new(ChildExited { child, cause })), true);
+            let _ = cell::push(
+                cell,
+                crate::runtime::core::MailboxEntry::ChildExited(Box::new(ChildExited { child, cause })),
+                true,
+            );
         }
     }
 

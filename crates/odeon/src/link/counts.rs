@@ -8,7 +8,7 @@
 //! - **LC-2.** The reporting task does not run while nothing changes.
 
 use super::{Link, flow::SentEnd};
-use crate::core::clock;
+use crate::clock;
 use odeon_protocol::{Counts, control::ToAgent};
 use std::{
     sync::{

@@ -6,24 +6,26 @@ use super::{
     receiving::{Incoming, KnownFlow, give_back_frame},
 };
 use crate::{
-    core::{
-        AnyCell, Envelope, HandlerEntry, MailboxEntry, MessageOrigin,
-        activity::span::OpenSpan,
-        cell, clock, current,
-        deadlocks::{DeadlockQuery, QUERY_ENTRY},
-        envelope::{RemoteFlow, RemoteOrigin},
-        handler_names::find_external,
-        reply::{AnySlot, AskFacts, ReplyHandle},
-        saves,
-        types::BUILTIN,
-        workflow::{Builtin, answer_needless_wake},
-    },
-    dynamic::{TracedFailure, Value},
+    clock,
+    data::{message::Message, traceback::TracedFailure, value::Value},
     error::Error,
-    live::watch::{WATCH_ENTRY, WatchRequest},
-    message::Message,
-    supervision::{Returned, ReturnedBody},
-    system::SystemInner,
+    runtime::{
+        core::{
+            AnyCell, Envelope, HandlerEntry, MailboxEntry, MessageOrigin,
+            activity::span::OpenSpan,
+            cell, current,
+            deadlocks::{DeadlockQuery, QUERY_ENTRY},
+            envelope::{RemoteFlow, RemoteOrigin},
+            handler_names::find_external,
+            reply::{AnySlot, AskFacts, ReplyHandle},
+            saves,
+            types::BUILTIN,
+            workflow::{Builtin, answer_needless_wake},
+        },
+        live::watch::{WATCH_ENTRY, WatchRequest},
+        supervision::{Returned, ReturnedBody},
+        system::SystemInner,
+    },
 };
 use bytes::BytesMut;
 use odeon_protocol::{

@@ -7,8 +7,8 @@
 //! - **LG-3.** A frame whose schema is being looked up also waits here, and its order is skipped until the lookup has finished.
 
 use super::{Link, incoming::LastReceiver};
-use crate::core::condvar::Condvar;
-use crate::{core::current, system::SystemInner};
+use crate::runtime::core::condvar::Condvar;
+use crate::runtime::{core::current, system::SystemInner};
 use odeon_protocol::{
     frame::{Frame, is_bulk, order_of},
     limits::LARGE_FRAME_BYTES,

@@ -5,6 +5,7 @@
 //! | `flow` | flow control: send windows and receive ledgers, without I/O |
 //! | `names` | the cache of where global names are, without I/O |
 //! | `handshake` | the first frame in each direction |
+//! | `system` | starts the system after the handshake |
 //! | `thread` | the link's own thread, which writes frames and sends delayed reports |
 //! | `sending` | outgoing messages |
 //! | `reading` | the thread that reads the link and runs the first ready actors |
@@ -21,7 +22,7 @@
 //! | `activity` | reports the figures of handlers, and answers queries about actors |
 //! | `external` | the actors that an attached worker runs in other processes |
 //! | `pause_ack` | notifies the agent that named actors are paused |
-//! | `backend` | implements [`crate::backend::Backend`] on top of these modules |
+//! | `backend` | implements [`crate::runtime::backend::Backend`] on top of these modules |
 //!
 //! # Locking
 //!
@@ -49,16 +50,21 @@ mod receiving;
 mod sending;
 mod shapes;
 mod stopped;
+mod system;
 pub(crate) mod thread;
 pub(crate) mod topics;
 
+pub(crate) use system::system_of;
+
 use crate::{
-    core::{
-        scheduler,
-        spin::{SpinGuard, SpinLock},
-    },
     error::{Error, Result},
-    system::SystemInner,
+    runtime::{
+        core::{
+            scheduler,
+            spin::{SpinGuard, SpinLock},
+        },
+        system::SystemInner,
+    },
 };
 use asks::PendingAsks;
 use bytes::BytesMut;

@@ -9,7 +9,7 @@
 //!   been sent back. This keeps new messages from overtaking them.
 
 use super::flow::{CurrentRoute, FlowRoute};
-use crate::core::clock;
+use crate::clock;
 use odeon_protocol::{Address, Direct, Serial, simulated::RandomState};
 use std::{collections::HashMap, sync::Arc, task::Waker, time::Duration};
 

@@ -8,8 +8,8 @@
 
 use super::Link;
 use crate::{
-    core::{clock, timers::Later},
-    system::SystemInner,
+    clock,
+    runtime::{core::timers::Later, system::SystemInner},
 };
 use odeon_protocol::{Time, control::ToAgent};
 use parking_lot::Mutex;

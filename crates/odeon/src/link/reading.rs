@@ -11,11 +11,11 @@
 
 use super::Link;
 use crate::{
-    core::{
-        clock,
-        scheduler::{Guest, Scheduler},
+    clock,
+    runtime::{
+        core::scheduler::{Guest, Scheduler},
+        system::SystemInner,
     },
-    system::SystemInner,
 };
 use odeon_transport::{
     frame_io::{BlockingFrames, ReadError},

@@ -12,10 +12,14 @@ use super::{
     names::Lookup,
 };
 use crate::{
-    backend::{OutgoingMessage, SendOutcome},
-    core::{Envelope, MailboxEntry, MessageOrigin, cell, clock, current, reply::ReplyRoute, wire},
+    clock,
+    data::wire,
     error::Error,
-    system::SystemInner,
+    runtime::{
+        backend::{OutgoingMessage, SendOutcome},
+        core::{Envelope, MailboxEntry, MessageOrigin, cell, current, reply::ReplyRoute},
+        system::SystemInner,
+    },
 };
 use bytes::BytesMut;
 use odeon_protocol::{

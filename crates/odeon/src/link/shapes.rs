@@ -7,9 +7,12 @@
 
 use super::Link;
 use crate::{
-    core::{ActorType, clock, envelope::MessageTable},
-    shape::{Shape, WrittenAs, WrittenShape},
-    system::SystemInner,
+    clock,
+    data::shape::{Shape, WrittenAs, WrittenShape},
+    runtime::{
+        core::{ActorType, envelope::MessageTable},
+        system::SystemInner,
+    },
 };
 use odeon_protocol::{control::ToAgent, frame::Header, limits::SHAPES_MAX};
 use parking_lot::RwLock;

@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{
     error::{Error, Result},
-    system::{SystemInner, own_serial},
+    runtime::system::{SystemInner, own_serial},
 };
 use odeon_protocol::{
     Direct, Reason,
@@ -24,7 +24,7 @@ use std::{
     future::Future,
     io,
     os::fd::OwnedFd,
-    path::PathBuf,
+    path::{Path, PathBuf},
     pin::Pin,
     sync::{Arc, atomic::Ordering},
     thread,
@@ -258,8 +258,26 @@ impl AgentDial {
             },
             Self::Path(path) => match unix::connect(&path).await {
                 Ok(stream) => Ok(stream.into()),
-                Err(error) => Err(Error::new(Reason::Unreachable, crate::client::no_agent(&path, &error))),
+                Err(error) => Err(Error::new(Reason::Unreachable, no_agent(&path, &error))),
             },
         }
+    }
+}
+
+/// Returns the error text for a failed connection to the agent's socket.
+pub(crate) fn no_agent(path: &Path, error: &io::Error) -> String {
+    let path = path.display();
+    match error.kind() {
+        // An agent is probably running. Do not suggest starting another one, because that would form a second cluster.
+        io::ErrorKind::PermissionDenied => {
+            format!(
+                "this user cannot access the agent's socket {path}: {error}. Run the program as root or as the \
+                 agent's user"
+            )
+        }
+        _ => format!(
+            "no agent is listening at {path}: {error}. Start one with `odeon agent`, or set ODEON_AGENT to the \
+             path of its socket"
+        ),
     }
 }

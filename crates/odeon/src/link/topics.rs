@@ -2,9 +2,8 @@
 
 use super::{Link, backend::unexpected_response};
 use crate::{
-    backend::BoxFuture,
-    core::envelope::MessageTable,
     error::{Error, Result},
+    runtime::{backend::BoxFuture, core::envelope::MessageTable},
 };
 use odeon_protocol::{
     control::{FromAgent, Refusal, ToAgent},

@@ -9,27 +9,30 @@
 
 mod names;
 mod states;
+mod system;
 mod troupe;
 mod workflows;
 
 pub(crate) use states::stopped;
 
 use crate::{
-    backend::{
-        Agent, BoxFuture, Figures, FoundActor, ListedState, Messaging, Names, OutgoingAnswer, OutgoingMessage,
-        SendOutcome, States,
-    },
-    core::{
-        ActorType, AnyCell, Envelope,
-        cell::{self, Birth, Extra},
-        current,
-        envelope::MessageTable,
-        reply::AnySlot,
-        saves::SaveReceipt,
-    },
+    data::shape::WrittenAs,
     error::{Error, Result},
-    shape::WrittenAs,
-    system::SystemInner,
+    runtime::{
+        backend::{
+            Agent, BoxFuture, Figures, FoundActor, ListedState, Messaging, Names, OutgoingAnswer, OutgoingMessage,
+            SendOutcome, States,
+        },
+        core::{
+            ActorType, AnyCell, Envelope,
+            cell::{self, Birth, Extra},
+            current,
+            envelope::MessageTable,
+            reply::AnySlot,
+            saves::SaveReceipt,
+        },
+        system::SystemInner,
+    },
 };
 use names::LocalNames;
 use odeon_cluster::{
@@ -536,7 +539,7 @@ fn push(
     force: bool,
     waker: Option<&Waker>,
 ) -> Result<SendOutcome, Envelope> {
-    use crate::core::{MailboxEntry, cell::NotTaken};
+    use crate::runtime::core::{MailboxEntry, cell::NotTaken};
     let mut key = None;
     let waiting = waker.map(|waker| (&mut key, waker));
     let message = |entry| match entry {

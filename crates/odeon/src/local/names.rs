@@ -9,16 +9,18 @@
 
 use super::{LocalDeclaration, becomes_dormant, no_holder, push, states::LocalStates, troupe::LocalTroupe};
 use crate::{
-    backend::{BoxFuture, SendOutcome},
-    core::{
-        AnyCell, Envelope,
-        cell::{self, Birth, HeldName},
-        clock,
-        restarts::Restarts,
-        timers::Later,
-    },
+    clock,
     error::{Error, Result},
-    system::SystemInner,
+    runtime::{
+        backend::{BoxFuture, SendOutcome},
+        core::{
+            AnyCell, Envelope,
+            cell::{self, Birth, HeldName},
+            restarts::Restarts,
+            timers::Later,
+        },
+        system::SystemInner,
+    },
 };
 use odeon_protocol::{
     Address, Direct, ExitCause, Reason, Serial,
@@ -191,7 +193,7 @@ impl LocalNames {
         self.states.load(name, epoch, creation)
     }
 
-    pub(super) fn kind_of(&self, name: &str) -> Option<&'static crate::core::ActorType> {
+    pub(super) fn kind_of(&self, name: &str) -> Option<&'static crate::runtime::core::ActorType> {
         self.table.lock().names.get(name).map(|found| found.declaration.kind)
     }
 

@@ -2,15 +2,17 @@
 
 use super::LocalDeclaration;
 use crate::{
-    backend::SendOutcome,
-    core::{
-        AnyCell, Envelope,
-        cell::{self, Birth, Extra},
-        clock,
-        timers::Later,
-    },
+    clock,
     error::{Error, Result},
-    system::SystemInner,
+    runtime::{
+        backend::SendOutcome,
+        core::{
+            AnyCell, Envelope,
+            cell::{self, Birth, Extra},
+            timers::Later,
+        },
+        system::SystemInner,
+    },
 };
 use odeon_cluster::troupe::{RETIRE_AFTER, TroupeMember, grow, pick, retire};
 use odeon_protocol::{Direct, Serial, Time, control};

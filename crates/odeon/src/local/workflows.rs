@@ -2,19 +2,22 @@
 
 use super::LocalSystem;
 use crate::{
-    backend::SendOutcome,
-    core::{
-        MessageOrigin, ReplyHandle, clock,
-        envelope::AskPath,
-        reply::{AskFacts, SlotOf},
-        timers::Later,
-        workflow::Builtin,
-    },
+    clock,
+    data::message::Message,
     error::{Error, Result},
-    message::Message,
-    reference::RawRef,
-    sending::Ask,
-    system::SystemInner,
+    runtime::{
+        backend::SendOutcome,
+        core::{
+            MessageOrigin, ReplyHandle,
+            envelope::AskPath,
+            reply::{AskFacts, SlotOf},
+            timers::Later,
+            workflow::Builtin,
+        },
+        reference::RawRef,
+        sending::Ask,
+        system::SystemInner,
+    },
 };
 use odeon_protocol::{
     Address, Direct,

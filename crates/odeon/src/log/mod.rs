@@ -5,8 +5,8 @@
 
 mod bridge;
 
-use crate::core::condvar::Condvar;
-use crate::core::current;
+use crate::runtime::core::condvar::Condvar;
+use crate::runtime::core::current;
 use parking_lot::{Mutex, MutexGuard};
 use rustix::{
     event::{PollFd, PollFlags, poll},

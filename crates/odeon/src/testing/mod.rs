@@ -39,18 +39,23 @@
 //! ```
 
 mod probe;
+#[cfg(test)]
+mod tests;
 
 pub use probe::Probe;
 
 use crate::{
-    actor::Actor,
-    backend::Agent,
-    core::{ActorType, cell, clock, saves::SAVE_DUE},
+    clock,
+    data::message::Message,
     local::LocalSystem,
-    message::Message,
-    reference::ActorRef,
-    system::{System, SystemConfig, SystemInner, end_all},
-    task::{Task, TaskValue, typed_body},
+    runtime::{
+        actor::Actor,
+        backend::Agent,
+        core::{ActorType, cell, saves::SAVE_DUE},
+        reference::ActorRef,
+        system::{System, SystemConfig, SystemInner, end_all},
+        task::{Task, TaskValue, typed_body},
+    },
 };
 use std::{
     fmt,

@@ -2,13 +2,17 @@
 
 use super::{TestHandle, TestSystem};
 use crate::{
-    actor::{Actor, Calls, Handler, HandlerTable, Outcome},
-    context::Context,
-    core::wire,
+    data::{
+        message::Message,
+        schema::{Fingerprint, Schema},
+        wire,
+    },
     error::Result,
-    message::Message,
-    reference::{ActorRef, RawRef, Recipient},
-    schema::{Fingerprint, Schema},
+    runtime::{
+        actor::{Actor, Calls, Handler, HandlerTable, Outcome},
+        context::Context,
+        reference::{ActorRef, RawRef, Recipient},
+    },
 };
 use odeon_protocol::frame::Codec;
 use serde::{Deserialize, Serialize};

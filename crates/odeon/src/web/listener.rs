@@ -1,7 +1,7 @@
 //! A listener that leaves new connections to the next version, and connections that can be closed when a handler will not close them.
 
 use super::{Phase, until};
-use crate::backend::BoxFuture;
+use crate::runtime::backend::BoxFuture;
 use axum::{
     extract::connect_info::Connected,
     serve::{IncomingStream, Listener},

@@ -103,7 +103,7 @@ async fn hand_over(
 /// The messages are sent even if their type is `internal`, because you choose that type here.
 pub fn events<M: Message>(subscription: Subscription<M>) -> Response {
     let messages = subscription.map(|next| match next {
-        Ok(message) => crate::json::encode(&message)
+        Ok(message) => crate::data::json::encode(&message)
             .map(|json| Event::default().data(String::from_utf8_lossy(&json)))
             .map_err(axum::Error::new),
         Err(missed) => Event::default().event("missed").json_data(json!({ "count": missed.count })),

@@ -1,6 +1,6 @@
 //! Starts the named actors that a worker has declared, without a message.
 
-use crate::system::{ServicePhase, System};
+use crate::runtime::system::{ServicePhase, System};
 use odeon_protocol::{Address, erase::boxed};
 use std::time::Duration;
 use tokio::time::sleep;

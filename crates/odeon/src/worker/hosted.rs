@@ -1,7 +1,7 @@
 //! Runs a worker inside an interpreter, which owns the main thread and the signals.
 
 use super::Worker;
-use crate::{dynamic::DynamicType, system::System};
+use crate::runtime::{core::ActorType, system::System};
 use std::{io, task::Waker};
 use tokio::{
     signal::unix::{Signal, SignalKind, signal},
@@ -58,14 +58,16 @@ impl StopRequests {
 }
 
 impl Worker {
-    /// Creates a worker whose actors run on an interpreter's event loop. Call `run` on another thread.
-    #[doc(hidden)]
-    pub fn hosted(types: &[DynamicType], interpreter: Interpreter) -> Self {
+    /// Creates a worker whose actors run on an interpreter's event loop.
+    pub(crate) fn in_interpreter(kinds: Vec<&'static ActorType>, interpreter: Interpreter) -> Self {
         let Interpreter { event_loop, started, stop } = interpreter;
-        Self {
-            kinds: types.iter().map(|dynamic| dynamic.0).collect(),
-            hosting: Hosting { event_loop: Some(event_loop), started: Some(started), stop: Some(stop) },
-            ..Self::default()
-        }
+        let hosting = Hosting { event_loop: Some(event_loop), started: Some(started), stop: Some(stop) };
+        Self { kinds, hosting, ..Self::default() }
+    }
+
+    /// Creates a worker whose actors run on an event loop, and whose owner attaches and stops it.
+    pub(crate) fn on_event_loop(name: String, kinds: Vec<&'static ActorType>, event_loop: Waker) -> Self {
+        let hosting = Hosting { event_loop: Some(event_loop), ..Hosting::default() };
+        Self { kinds, name: Some(name), hosting, ..Self::default() }
     }
 }

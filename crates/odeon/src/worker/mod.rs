@@ -3,27 +3,28 @@
 //! An agent starts a worker with one end of a socket pair as file descriptor 3 and sets `ODEON_WORKER_FD=3`. If the same program is
 //! started in any other way, it runs as a standalone system and binds its listening sockets itself.
 
-mod attachment;
 mod autostart;
 mod hosted;
+mod job;
 mod storage;
 
-pub use attachment::Attachment;
 pub use hosted::Interpreter;
 
 use crate::{
-    actor::Actor,
-    backend::Backend,
-    core::ActorType,
     error::{Error, Result},
     link::{
         Link, LinkState,
         backend::LinkBackend,
         handshake::{Introduction, hello},
+        system_of,
         thread::{AgentDial, greet},
     },
     log,
-    system::{Capability, ServicePhase, System, SystemConfig, SystemInner, end_all},
+    runtime::{
+        actor::Actor,
+        core::ActorType,
+        system::{Capability, ServicePhase, System, SystemConfig, end_all},
+    },
 };
 use odeon_protocol::{
     Reason,
@@ -343,7 +344,7 @@ impl Worker {
         }
     }
 
-    async fn attached(mut self, dial: AgentDial) -> Result<(System, Arc<Link>, Option<JoinHandle<Result>>)> {
+    pub(crate) async fn attached(mut self, dial: AgentDial) -> Result<(System, Arc<Link>, Option<JoinHandle<Result>>)> {
         self.types().try_for_each(ActorType::check)?;
         let program = ProgramInfo { processes: self.process_count()?, ..self.program };
         let greeted = greet(dial, Introduction { hello: self.hello(), program }).await?;
@@ -525,7 +526,7 @@ async fn stop(system: &System, link: &Arc<Link>, served: Option<JoinHandle<Resul
 }
 
 /// Kills all actors immediately, because the agent that decides what happens to them is gone.
-async fn abandon(system: &System) {
+pub(crate) async fn abandon(system: &System) {
     const PATIENCE: Duration = Duration::from_secs(1);
     system.inner.say_stopping();
     end_all(&system.inner, true);
@@ -536,26 +537,6 @@ async fn abandon(system: &System) {
     };
     let _ = timeout(PATIENCE, emptied).await;
     system.inner.shut_down();
-}
-
-/// Starts a system that uses the given `Backend` implementation.
-pub(crate) fn system_of(
-    backend: Arc<dyn Backend>,
-    welcome: &odeon_protocol::control::Welcome,
-    config: SystemConfig,
-) -> Result<System> {
-    let config = SystemConfig {
-        node: welcome.node,
-        boot: welcome.boot,
-        host: welcome.host.clone(),
-        block: welcome.block,
-        ..config
-    };
-    let inner = SystemInner::start(config)?;
-    inner.set_backend(backend);
-    inner.own_block(welcome.placed_block);
-    inner.capabilities.write().extend(welcome.capabilities.iter().cloned());
-    Ok(System { inner })
 }
 
 /// Returns the socket that the agent passed as descriptor 3.

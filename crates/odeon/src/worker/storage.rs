@@ -3,7 +3,7 @@
 use crate::{
     error::{Error, Result},
     local::stopped::{STATES, StoppedFolder},
-    system::System,
+    runtime::system::System,
 };
 use odeon_transport::os::create_private_folder;
 use std::{

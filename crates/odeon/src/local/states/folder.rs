@@ -15,8 +15,8 @@ use super::{
     scan::{RenamedFiles, Scan},
 };
 use crate::{
-    core::saves::SaveReceipt,
     error::{Error, Result},
+    runtime::core::saves::SaveReceipt,
 };
 use odeon_protocol::{
     Reason,

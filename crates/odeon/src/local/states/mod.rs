@@ -15,9 +15,11 @@ mod scan;
 pub(crate) mod stopped;
 
 use crate::{
-    backend::{BoxFuture, ListedState},
-    core::{ActorType, saves::SaveReceipt},
     error::{Error, Result},
+    runtime::{
+        backend::{BoxFuture, ListedState},
+        core::{ActorType, saves::SaveReceipt},
+    },
 };
 use creations::Creations;
 pub(super) use creations::StoredCreation;

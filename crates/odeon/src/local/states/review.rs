@@ -6,7 +6,7 @@ use super::{
     ALLOW_DATA_LOSS, LocalStates, Place, StoredCreation, allows_data_loss, group_commit::StateReader,
     page_files::pages_of,
 };
-use crate::core::ActorType;
+use crate::runtime::core::ActorType;
 use odeon_cluster::rollout::{
     WorkerSchema,
     start::{ChangedTypes, SchemaRecords, StartTerms, Verdict},

@@ -1,0 +1,5 @@
+//! Tests of the link that need a whole process.
+
+mod receiving;
+mod replies;
+mod rerouting;
