@@ -12,7 +12,7 @@ const ODEON_LAYERS: [&[&str]; 6] = [
     &["runtime"],
     &["link", "local", "log"],
     &["client", "testing", "web", "worker", "prelude"],
-    &["bench", "dynamic", "fuzz", "hidden", "simulation"],
+    &["dynamic", "fuzz", "hidden", "simulation"],
 ];
 
 /// For each top-level module, the others that it uses.

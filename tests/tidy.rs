@@ -12,7 +12,7 @@ use std::{
 ///
 /// The arrows that are absent matter most: `cluster` decides without doing, `odeon` does not know `node`, and `node`
 /// knows no user type. A new crate or a new arrow needs a decision record.
-const ARROWS: [(&str, &[&str]); 21] = [
+const ARROWS: [(&str, &[&str]); 22] = [
     ("odeon-protocol", &[]),
     ("odeon-macros", &[]),
     ("odeon-cluster", &["odeon-protocol"]),
@@ -35,6 +35,7 @@ const ARROWS: [(&str, &[&str]); 21] = [
         ],
     ),
     ("odeon", &["odeon-protocol", "odeon-cluster", "odeon-transport", "odeon-macros"]),
+    ("odeon-bench", &["odeon-protocol", "odeon-transport", "odeon"]),
     ("odeon-python", &["odeon"]),
     ("chat", &["odeon"]),
     ("crawl", &["odeon"]),
@@ -43,7 +44,7 @@ const ARROWS: [(&str, &[&str]); 21] = [
     ("probe", &["odeon"]),
     ("shop", &["odeon"]),
     ("odeon-cli", &["odeon-commands"]),
-    ("odeon-commands", &["odeon-protocol", "odeon-transport", "odeon-node", "odeon", "poll"]),
+    ("odeon-commands", &["odeon-protocol", "odeon-transport", "odeon-node", "odeon", "odeon-bench", "poll"]),
     (
         "odeon-testkit",
         &["odeon-protocol", "odeon-cluster", "odeon-transport", "odeon-node", "odeon", "poll", "probe", "odeon-cli"],

@@ -72,9 +72,6 @@ pub mod testing;
 pub mod web;
 mod worker;
 
-#[cfg(feature = "bench")]
-#[doc(hidden)]
-pub mod bench;
 #[doc(hidden)]
 pub mod dynamic;
 #[cfg(feature = "simulation")]

@@ -2,7 +2,7 @@
 
 use super::between::anonymous;
 use crate::{client::AgentClient, failure::CommandFailure};
-use odeon::bench::ask_by_http;
+use odeon_bench::ask_by_http;
 use odeon_protocol::api::request;
 use serde_json::{Value, json};
 use std::{net::SocketAddr, time::Duration};

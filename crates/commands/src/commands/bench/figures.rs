@@ -1,7 +1,7 @@
 //! Benchmark results and the targets that they are compared with.
 
 use crate::{failure::CommandFailure, output};
-use odeon::bench::Metric;
+use odeon_bench::Metric;
 use serde_json::{Value, json};
 use std::path::Path;
 

@@ -5,7 +5,7 @@ use crate::{
     failure::{CommandFailure, CommandOutcome},
     output,
 };
-use odeon::bench::{Metric, Scale};
+use odeon_bench::{Metric, Scale};
 use rustix::process::{Signal, set_parent_process_death_signal};
 use serde_json::Value;
 use std::process::Stdio;

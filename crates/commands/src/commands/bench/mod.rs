@@ -28,7 +28,7 @@ use crate::{
 };
 use between::{Layout, MeasuredKind};
 use figures::Figure;
-use odeon::bench::{self, Metric, Scale};
+use odeon_bench::{Metric, Scale};
 use serde_json::Value;
 
 /// The number of runs after the warm-up run.
@@ -68,15 +68,15 @@ const fn between(name: &'static str, layout: Layout, kind: MeasuredKind) -> Path
 
 /// All paths, in the order in which they are measured and shown.
 const PATHS: [Path; 34] = [
-    inside("local.tell", bench::tell, 1),
-    inside("local.fanin", bench::fan_in, 1),
-    inside("local.crowd", bench::crowd, 1),
-    inside("local.ask", bench::ask, 1),
-    inside("local.ring", bench::ring, 1),
-    inside("local.create", bench::create, 1),
-    inside("local.lifecycle", bench::lifecycle, 1),
-    inside("local.idle", bench::idle, PROCESSES),
-    inside("local.busy", bench::busy, PROCESSES),
+    inside("local.tell", odeon_bench::tell, 1),
+    inside("local.fanin", odeon_bench::fan_in, 1),
+    inside("local.crowd", odeon_bench::crowd, 1),
+    inside("local.ask", odeon_bench::ask, 1),
+    inside("local.ring", odeon_bench::ring, 1),
+    inside("local.create", odeon_bench::create, 1),
+    inside("local.lifecycle", odeon_bench::lifecycle, 1),
+    inside("local.idle", odeon_bench::idle, PROCESSES),
+    inside("local.busy", odeon_bench::busy, PROCESSES),
     between("host.tell", Layout::Host, MeasuredKind::Tell),
     between("host.tell1k", Layout::Host, MeasuredKind::TellText(1 << 10)),
     between("host.tell64k", Layout::Host, MeasuredKind::TellText(64 << 10)),

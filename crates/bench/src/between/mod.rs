@@ -5,7 +5,7 @@ mod http;
 
 pub use http::ask_by_http;
 
-use crate::{Worker, prelude::*};
+use odeon::{Worker, prelude::*};
 use std::time::Instant;
 
 const OUTSTANDING: usize = 1000;
@@ -18,17 +18,17 @@ const BLOCKING_HEAD_START: Duration = Duration::from_secs(1);
 
 /// Returns the worker that sends the messages and measures them.
 pub fn driver_worker() -> Worker {
-    crate::worker![Driver, Asker, durable::DurableDriver]
+    odeon::worker![Driver, Asker, durable::DurableDriver]
 }
 
 /// Returns the worker that receives the messages.
 pub fn echo_worker() -> Worker {
-    crate::worker![Echo, Named]
+    odeon::worker![Echo, Named]
 }
 
 /// Returns the worker with the durable counters.
 pub fn durable_worker() -> Worker {
-    crate::worker![durable::Counter, durable::IdleCounter]
+    odeon::worker![durable::Counter, durable::IdleCounter]
 }
 
 /// A 64-byte message that the echo counts.
@@ -97,7 +97,7 @@ impl Echo {
             std::hint::black_box((0..1000).map(std::hint::black_box).sum::<u64>());
         }
     }
-    async fn ask_neighbour(&mut self, run: AskNeighbour, ctx: &mut Context<Self>) -> crate::Result<Measured> {
+    async fn ask_neighbour(&mut self, run: AskNeighbour, ctx: &mut Context<Self>) -> odeon::Result<Measured> {
         let neighbour = ctx.create::<Self>(()).await?;
         ask_in_turn(&neighbour, Duration::from_millis(run.ms), Some(BURST)).await
     }
@@ -115,7 +115,7 @@ impl Named {
 }
 
 /// The results of one run. Times are in microseconds.
-#[crate::data]
+#[odeon::data]
 #[derive(Debug, Default)]
 pub(crate) struct Measured {
     /// Messages or asks per second.
@@ -139,7 +139,7 @@ impl Measured {
 }
 
 /// Sends sequential asks to `echo` for `limit`, and then stops it. If `burst` is set, pauses after every `burst` asks.
-async fn ask_in_turn(echo: &ActorRef<Echo>, limit: Duration, burst: Option<usize>) -> crate::Result<Measured> {
+async fn ask_in_turn(echo: &ActorRef<Echo>, limit: Duration, burst: Option<usize>) -> odeon::Result<Measured> {
     let from = Instant::now();
     let mut times = Vec::new();
     while times.is_empty() || from.elapsed() < limit {
@@ -156,7 +156,7 @@ async fn ask_in_turn(echo: &ActorRef<Echo>, limit: Duration, burst: Option<usize
 }
 
 /// Waits until the echoes have handled every message, and then stops them.
-async fn count(echoes: &[ActorRef<Echo>], sent: u64, from: Instant) -> crate::Result<Measured> {
+async fn count(echoes: &[ActorRef<Echo>], sent: u64, from: Instant) -> odeon::Result<Measured> {
     let mut counted = 0;
     for echo in echoes {
         counted += echo.ask(Counted).timeout(Duration::from_secs(30)).await?;
@@ -234,7 +234,7 @@ pub(crate) struct Driver {
 /// A running [`AskMany`] measurement.
 #[derive(Debug)]
 struct Run {
-    reply: crate::ReplyTo<Measured>,
+    reply: odeon::ReplyTo<Measured>,
     from: Instant,
     left: usize,
     asks: u64,
@@ -244,7 +244,7 @@ struct Run {
 // The request for the next run can arrive while the exit notifications of a whole `CROWD` are still in the mailbox.
 #[actor("bench.driver", mailbox = 16_384)]
 impl Driver {
-    async fn tell_all(&mut self, run: Tell, ctx: &mut Context<Self>) -> crate::Result<Measured> {
+    async fn tell_all(&mut self, run: Tell, ctx: &mut Context<Self>) -> odeon::Result<Measured> {
         let echo = ctx.create::<Echo>(()).on(run.host).await?;
         let from = Instant::now();
         let limit = Duration::from_millis(run.ms);
@@ -258,7 +258,7 @@ impl Driver {
         count(&[echo], sent, from).await
     }
 
-    async fn tell_text(&mut self, run: TellText, ctx: &mut Context<Self>) -> crate::Result<Measured> {
+    async fn tell_text(&mut self, run: TellText, ctx: &mut Context<Self>) -> odeon::Result<Measured> {
         let echo = ctx.create::<Echo>(()).on(run.host).await?;
         let from = Instant::now();
         let limit = Duration::from_millis(run.ms);
@@ -271,7 +271,7 @@ impl Driver {
         count(&[echo], sent, from).await
     }
 
-    async fn tell_crowd(&mut self, run: TellCrowd, ctx: &mut Context<Self>) -> crate::Result<Measured> {
+    async fn tell_crowd(&mut self, run: TellCrowd, ctx: &mut Context<Self>) -> odeon::Result<Measured> {
         let mut crowd = Vec::with_capacity(CROWD);
         for _ in 0..CROWD {
             crowd.push(ctx.create::<Echo>(()).on(run.host.clone()).await?);
@@ -288,7 +288,7 @@ impl Driver {
         count(&crowd, sent, from).await
     }
 
-    async fn ask_new(&mut self, run: AskNew, ctx: &mut Context<Self>) -> crate::Result<Measured> {
+    async fn ask_new(&mut self, run: AskNew, ctx: &mut Context<Self>) -> odeon::Result<Measured> {
         let from = Instant::now();
         let limit = Duration::from_millis(run.ms);
         let mut times = Vec::new();
@@ -308,12 +308,12 @@ impl Driver {
         Ok(measured)
     }
 
-    async fn ask_one(&mut self, run: AskOne, ctx: &mut Context<Self>) -> crate::Result<Measured> {
+    async fn ask_one(&mut self, run: AskOne, ctx: &mut Context<Self>) -> odeon::Result<Measured> {
         let echo = ctx.create::<Echo>(()).on(run.host).await?;
         ask_in_turn(&echo, Duration::from_millis(run.ms), None).await
     }
 
-    async fn ask_beside(&mut self, run: AskBeside, ctx: &mut Context<Self>) -> crate::Result<Measured> {
+    async fn ask_beside(&mut self, run: AskBeside, ctx: &mut Context<Self>) -> odeon::Result<Measured> {
         let mut holders = Vec::new();
         for _ in 0..run.holders + 2 {
             holders.push(ctx.create::<Echo>(()).on(run.host.clone()).await?);
@@ -333,7 +333,7 @@ impl Driver {
         Ok(Measured { p99_inside: inside.p99, ..measured })
     }
 
-    async fn ask_many(&mut self, run: AskMany, ctx: &mut Context<Self>) -> crate::Result<crate::Deferred> {
+    async fn ask_many(&mut self, run: AskMany, ctx: &mut Context<Self>) -> odeon::Result<odeon::Deferred> {
         let echo = ctx.create::<Echo>(()).on(run.host).await?;
         let (reply, deferred) = ctx.defer();
         self.run = Some(Run { reply, from: Instant::now(), left: OUTSTANDING, asks: 0, failure: None });
@@ -382,7 +382,7 @@ pub(crate) struct Asker;
 
 #[actor("bench.asker")]
 impl Asker {
-    async fn go(&mut self, go: Go, ctx: &mut Context<Self>) -> crate::Result {
+    async fn go(&mut self, go: Go, ctx: &mut Context<Self>) -> odeon::Result {
         let from = Instant::now();
         let limit = Duration::from_millis(go.ms);
         let mut asks = 0;

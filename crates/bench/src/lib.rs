@@ -1,4 +1,6 @@
-//! The runtime's part of `odeon bench`: the in-process benchmarks, and the workers for those between processes.
+//! The code that `odeon bench` measures: the in-process benchmarks, and the workers for those between processes.
+//!
+//! It is not in `odeon-commands`, because that crate is optimized for size.
 //!
 //! Each in-process benchmark creates its own system, performs one warm-up run and several measured runs, and returns the medians. Use a release
 //! build, because results from a debug build are not meaningful.

@@ -1,6 +1,6 @@
 //! The actors that the benchmarks use.
 
-use crate::prelude::*;
+use odeon::prelude::*;
 use std::time::Instant;
 
 /// A message of 64 bytes.
@@ -33,7 +33,7 @@ impl Sink {
         }
     }
 
-    fn when_all(&mut self, wanted: WhenAll, ctx: &mut Context<Self>) -> crate::Deferred {
+    fn when_all(&mut self, wanted: WhenAll, ctx: &mut Context<Self>) -> odeon::Deferred {
         let (reply, deferred) = ctx.defer();
         if self.seen == wanted.count {
             reply.send(wanted.count);
@@ -74,14 +74,14 @@ pub(crate) struct Source;
 
 #[actor("bench.source")]
 impl Source {
-    async fn send(&mut self, send: Send) -> crate::Result {
+    async fn send(&mut self, send: Send) -> odeon::Result {
         for _ in 0..send.count {
             send.to.tell(Parcel { words: [1; 8] }).await?;
         }
         Ok(())
     }
 
-    async fn poke_all(&mut self, all: PokeAll) -> crate::Result {
+    async fn poke_all(&mut self, all: PokeAll) -> odeon::Result {
         for _ in 0..all.rounds {
             for echo in &all.crowd {
                 echo.tell(Poke).await?;
@@ -93,7 +93,7 @@ impl Source {
         Ok(())
     }
 
-    async fn ask_often(&mut self, asks: AskOften) -> crate::Result<Vec<u32>> {
+    async fn ask_often(&mut self, asks: AskOften) -> odeon::Result<Vec<u32>> {
         let mut nanos = Vec::with_capacity(asks.count as usize);
         for number in 0..asks.count {
             let began = Instant::now();
@@ -160,7 +160,7 @@ impl Hop {
         self.link = Some(link);
     }
 
-    async fn token(&mut self, token: Token) -> crate::Result {
+    async fn token(&mut self, token: Token) -> odeon::Result {
         let Some(link) = &self.link else { return Ok(()) };
         if token.left == 0 {
             return Ok(link.end.tell(Parcel { words: [1; 8] }).await?);
@@ -186,7 +186,7 @@ pub(crate) struct Breeder {
 
 #[actor("bench.breeder")]
 impl Breeder {
-    async fn breed(&mut self, breed: Breed, ctx: &mut Context<Self>) -> crate::Result<crate::Deferred> {
+    async fn breed(&mut self, breed: Breed, ctx: &mut Context<Self>) -> odeon::Result<odeon::Deferred> {
         let (reply, deferred) = ctx.defer();
         self.ended = 0;
         self.waiting = breed.stop.then_some((breed.count, reply));
@@ -222,7 +222,7 @@ pub(crate) struct Busy;
 
 #[actor("bench.busy")]
 impl Busy {
-    async fn work(&mut self, _: Work, ctx: &mut Context<Self>) -> crate::Result {
+    async fn work(&mut self, _: Work, ctx: &mut Context<Self>) -> odeon::Result {
         let began = Instant::now();
         while began.elapsed() < Duration::from_micros(20) {
             std::hint::spin_loop();

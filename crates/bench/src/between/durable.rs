@@ -1,7 +1,7 @@
 //! Actors for the `durable.*` benchmarks: two durable counters, and a driver that asks them from another host.
 
 use super::Measured;
-use crate::prelude::*;
+use odeon::prelude::*;
 use std::{
     sync::{
         Arc,
@@ -109,7 +109,7 @@ pub(crate) struct DurableDriver {
 
 #[actor("bench.driver.durable")]
 impl DurableDriver {
-    async fn change(&mut self, run: Change, ctx: &mut Context<Self>) -> crate::Result<Measured> {
+    async fn change(&mut self, run: Change, ctx: &mut Context<Self>) -> odeon::Result<Measured> {
         let counter = ctx.named::<Counter>("changed");
         // This ask is not measured, because it may start the actor.
         let first = counter.ask(Increment).await?;
@@ -125,7 +125,7 @@ impl DurableDriver {
         Ok(Measured::of(times, from))
     }
 
-    async fn wake(&mut self, run: Wake, ctx: &mut Context<Self>) -> crate::Result<Measured> {
+    async fn wake(&mut self, run: Wake, ctx: &mut Context<Self>) -> odeon::Result<Measured> {
         if self.deactivated.len() < WAKES_MAX {
             self.batches += 1;
             self.deactivated = start_batch::<IdleCounter>(ctx.system(), self.batches, PREPARED, Duration::MAX).await?;
@@ -153,7 +153,7 @@ impl DurableDriver {
         Ok(Measured::of(times, from))
     }
 
-    async fn start_new(&mut self, run: StartNew, ctx: &mut Context<Self>) -> crate::Result<Measured> {
+    async fn start_new(&mut self, run: StartNew, ctx: &mut Context<Self>) -> odeon::Result<Measured> {
         self.batches += 1;
         let from = Instant::now();
         let limit = Duration::from_millis(run.ms);
@@ -169,7 +169,7 @@ async fn start_batch<A: Handler<Increment>>(
     batch: u64,
     count: u64,
     limit: Duration,
-) -> crate::Result<Vec<Started>> {
+) -> odeon::Result<Vec<Started>> {
     let from = Instant::now();
     let next = Arc::new(AtomicU64::new(0));
     let mut tasks = Vec::with_capacity(IN_FLIGHT);
@@ -189,7 +189,7 @@ async fn start_batch<A: Handler<Increment>>(
 }
 
 /// Starts one counter at a time, until `next_key` returns `None`.
-async fn start_in_turn<A, F>(system: System, mut next_key: F) -> crate::Result<Vec<Started>>
+async fn start_in_turn<A, F>(system: System, mut next_key: F) -> odeon::Result<Vec<Started>>
 where
     A: Handler<Increment>,
     F: FnMut() -> Option<String> + Send + 'static,
@@ -205,7 +205,7 @@ where
 }
 
 /// Fails if the counter `key` does not have the expected value.
-fn expect_count(key: &str, reading: Reading, expected: u64) -> crate::Result {
+fn expect_count(key: &str, reading: Reading, expected: u64) -> odeon::Result {
     if reading.count == expected {
         Ok(())
     } else {

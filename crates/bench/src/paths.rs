@@ -5,7 +5,7 @@ use super::{
     actors::{AskOften, Breed, Breeder, Busy, Echo, Hop, Link, PokeAll, Send, Sink, Source, Token, WhenAll, Work},
     at, rate,
 };
-use crate::{Result, System, prelude::ActorRef};
+use odeon::{Result, System, prelude::ActorRef};
 use std::{
     future::Future,
     time::{Duration, Instant},
