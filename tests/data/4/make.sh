@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Wrote the files of this folder. PROGRAMS is the folder that `tests/upgrade/programs.sh 167383ac` fills, and POSTGRES is the URL of an
+# Wrote the files of this folder. PROGRAMS is the folder that `tests/scenarios/upgrading/programs.sh 167383ac` fills, and POSTGRES is the URL of an
 # empty database.
 set -euo pipefail
 cd "$(dirname "$0")"

@@ -1,0 +1,6 @@
+//! Hosts change and leave, and their actors move.
+
+mod capabilities;
+mod membership;
+mod moves;
+mod rebalancing;
