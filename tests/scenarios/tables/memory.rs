@@ -7,7 +7,7 @@ use tokio::task::JoinSet;
 
 /// These rows take 2.9 MB, which is nearly the most that one handler may insert.
 const ROWS: u64 = 26_000;
-/// The memory that `docs/production.md` tells operators to give an agent.
+/// The memory that `docs/cluster.md` tells operators to give an agent.
 const AGENT_MIB: u64 = 256;
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 const PATIENCE: Duration = Duration::from_secs(300);
