@@ -5,6 +5,7 @@ mod agent;
 pub(crate) mod deploy;
 mod develop;
 pub(crate) mod help;
+pub(crate) mod layers;
 mod names;
 pub(crate) mod observe;
 mod state;
@@ -13,7 +14,7 @@ pub(crate) use actors::{
     AskArgs, DeleteArgs, DeliveriesArgs, DeliveryCommand, ReminderCommand, RemindersArgs, TaskCommand, TasksArgs,
     TellArgs,
 };
-pub(crate) use agent::AgentArgs;
+pub(crate) use agent::{AgentArgs, AgentSettings};
 pub(crate) use develop::{DevArgs, NewArgs};
 use observe::{Level, ListArgs, RecentArgs};
 pub(crate) use state::StateCommand;

@@ -4,7 +4,7 @@
 //! configuration file rereads the file and applies its capabilities.
 
 use crate::{
-    args::AgentArgs,
+    args::{AgentArgs, AgentSettings},
     client::AgentClient,
     commands::{settings, worker},
     failure::{CommandFailure, CommandOutcome, ExitStatus},
@@ -42,7 +42,8 @@ const SAME_SIGNAL: Duration = Duration::from_millis(100);
 pub(crate) async fn run(args: AgentArgs) -> CommandOutcome {
     // Install the handlers first, because a signal can arrive as soon as the process is known to run.
     let mut stops = signals::StopSignals::new()?;
-    let mut process = settings::process_settings(&args)?;
+    let at_start = settings::read(&args)?;
+    let mut process = settings::process_settings(&at_start)?;
     let recent_log = start_log(&process);
     log_panics();
     let pythons = process.python.all().await.map_err(|why| CommandFailure::usage(format!("agent: --python: {why}")))?;
@@ -51,7 +52,7 @@ pub(crate) async fn run(args: AgentArgs) -> CommandOutcome {
     let mut input_ended = pin!(end_of_input(args.stop_on_eof)?);
     let embed = args.embed.clone();
     let mut hangups = signals::Hangups::new(args.config.is_some())?;
-    let mut config = AgentConfig { recent_log, ..settings::read(args.clone())? };
+    let mut config = AgentConfig { recent_log, ..settings::agent_config(at_start.clone())? };
     super::state_file::check_data_directory(&config.data)?;
     // The backoff between automatic restarts. It is `None` for the first start, which is not retried.
     let mut pause = None;
@@ -89,15 +90,7 @@ pub(crate) async fn run(args: AgentArgs) -> CommandOutcome {
                 ended = agent.wait() => break ended,
                 () = stops.next() => return stop_gracefully(&agent, &mut stops, &process).await,
                 () = &mut input_ended => return stop_gracefully(&agent, &mut stops, &process).await,
-                () = hangups.next() => {
-                    config = read_again(&agent, config, args.clone());
-                    if let Ok(new) = settings::process_settings(&args) {
-                        if new.log != process.log {
-                            odeon::log::filter(new.log.as_deref());
-                        }
-                        process = new;
-                    }
-                }
+                () = hangups.next() => reload(&agent, &args, &at_start, &mut config, &mut process),
                 level = agent.log_level() => odeon::log::filter(level.as_deref().or(process.log.as_deref())),
             }
         };
@@ -136,26 +129,47 @@ async fn start(
     }
 }
 
-/// Reloads the settings and applies the capabilities. If the settings are invalid, returns `config` unchanged.
-fn read_again(agent: &Agent, config: AgentConfig, args: AgentArgs) -> AgentConfig {
-    let read = settings::read(args)
-        .map_err(|failure| failure.text)
-        .and_then(|new| new.validate().map(|()| new).map_err(|error| error.to_string()));
-    let new = match read {
+/// Reads the settings again, and applies those that can change while the agent runs.
+fn reload(
+    agent: &Agent,
+    args: &AgentArgs,
+    at_start: &AgentSettings,
+    config: &mut AgentConfig,
+    process: &mut settings::ProcessSettings,
+) {
+    let new = match settings::read(args) {
         Ok(new) => new,
-        Err(why) => {
-            tracing::error!(
-                "SIGHUP: failed to reload the configuration: {why}. Only `log`, `stop_delay` and `leave_on_stop` may have changed"
-            );
-            return config;
-        }
+        Err(failure) => return log_failed_reload(&failure.text),
     };
-    let later = settings::needing_restart(&config, &new);
-    if !later.is_empty() {
-        tracing::warn!("SIGHUP: restart the agent to apply the changes to {}", later.join(", "));
+    match valid_config(new.clone()) {
+        Ok(new_config) => {
+            let later = settings::needing_restart(at_start, &new);
+            if !later.is_empty() {
+                tracing::warn!("SIGHUP: restart the agent to apply the changes to {}", later.join(", "));
+            }
+            agent.configure_capabilities(new_config.capabilities.clone());
+            config.capabilities = new_config.capabilities;
+        }
+        Err(failure) => log_failed_reload(&failure.text),
     }
-    agent.configure_capabilities(new.capabilities.clone());
-    AgentConfig { capabilities: new.capabilities, ..config }
+    if let Ok(new_process) = settings::process_settings(&new) {
+        if new_process.log != process.log {
+            odeon::log::filter(new_process.log.as_deref());
+        }
+        *process = new_process;
+    }
+}
+
+fn valid_config(new: AgentSettings) -> Result<AgentConfig, CommandFailure> {
+    let config = settings::agent_config(new)?;
+    config.validate().map_err(CommandFailure::usage)?;
+    Ok(config)
+}
+
+fn log_failed_reload(why: &str) {
+    tracing::error!(
+        "SIGHUP: failed to reload the configuration: {why}. Only `log`, `stop_delay` and `leave_on_stop` may have changed"
+    );
 }
 
 async fn stop_gracefully(
