@@ -1,4 +1,4 @@
-//! Checks that the reference pages match the source code, and that the manual's links and examples work outside mdBook too.
+//! Checks that the hand-written references match the source code, and that the manual's links and examples work outside mdBook too.
 //!
 //! The names are extracted from the source text, so the tests need no running agent. Each extraction has a minimum count, which
 //! fails the test if a refactoring hides the names from it.
@@ -111,24 +111,6 @@ fn assert_documented(subject: &str, in_source: &Names, on_page: &Names, minimum:
     );
 }
 
-#[test]
-fn every_agent_setting_is_documented() {
-    let page = read("docs/configuration.md");
-    let arguments = source("crates/commands/src/args/agent.rs");
-    // Each piece ends with a field's attributes, and the next piece begins with that field's name.
-    let pieces: Vec<_> = body(&arguments, "struct AgentArgs").split("pub(crate) ").collect();
-    let visible = pieces.windows(2).filter(|pair| !pair[0].contains("hide = true"));
-    let flags = visible.map(|pair| format!("--{}", identifier(pair[1]).replace('_', "-"))).collect();
-    let listed = column(&page, "Agent settings", 0);
-    let listed = listed.iter().filter_map(|flag| flag.split(' ').next()).map(str::to_owned).collect();
-    assert_documented("flags in configuration.md", &flags, &listed, 20);
-
-    let settings = source("crates/commands/src/commands/settings.rs");
-    let fields = body(&settings, "struct File ").lines().map(|line| identifier(line.trim_start()));
-    let keys = fields.filter(|key| !key.is_empty()).map(str::to_owned).collect();
-    assert_documented("keys in configuration.md", &keys, &column(&page, "Agent settings", 1), 20);
-}
-
 /// Returns the `ODEON_*` variables that directly follow `opening` in `text`.
 fn variables(text: &str, opening: &str) -> Names {
     identifiers_after(text, &format!("{opening}ODEON_")).map(|name| format!("ODEON_{name}")).collect()
@@ -144,56 +126,12 @@ fn every_environment_variable_is_documented() {
             product.extend(variables(&source(&path), "\""));
         }
     }
-    let page = read("docs/configuration.md");
-    let listed = &column(&page, "Agent settings", 2) | &column(&page, "Other environment variables", 0);
-    assert_documented("variables in configuration.md", &product, &listed, 25);
+    let page = read("docs/settings.md");
+    let of_settings = variables(section(&page, "Agent settings"), "| `");
+    let listed = &of_settings | &column(&page, "Other environment variables", 0);
+    assert_documented("variables in settings.md", &product, &listed, 25);
     let listed = column(&read("docs/testing.md"), "Environment variables", 0);
     assert_documented("test variables in testing.md", &(&all - &product), &listed, 10);
-}
-
-/// The files that declare or render metrics.
-const METRICS_FILES: [&str; 4] = [
-    "crates/node/src/observe/metrics.rs",
-    "crates/node/src/observe/prometheus.rs",
-    "crates/router/src/metrics.rs",
-    "crates/store/src/metrics.rs",
-];
-
-/// Returns the exported metrics, as `name type`.
-fn exported_metrics() -> Names {
-    let text = METRICS_FILES.map(source).concat();
-    let mut metrics = Names::new();
-    for line in text.split("\nmetrics! {").skip(1).flat_map(|rest| rest.lines().take_while(|line| *line != "}")) {
-        metrics.extend(identifiers_after(line, " counter ").map(|name| format!("odeon_{name}_total counter")));
-        metrics.extend(identifiers_after(line, " gauge ").map(|name| format!("odeon_{name} gauge")));
-    }
-    // Some metrics have a `# TYPE` line with their full name.
-    for rest in text.split("# TYPE ").skip(1) {
-        let name = identifier(rest);
-        metrics.extend(rest[name.len()..].strip_prefix(' ').map(|kind| format!("{name} {}", identifier(kind))));
-    }
-    // The others are gauges that a closure renders. The closure for replicas adds a longer prefix.
-    const REPLICA: &str = "odeon_state_replica_";
-    for item in text.split("\n}\n").map(without_whitespace) {
-        let (plain, replica) = item.split_once(REPLICA).unwrap_or((&item, ""));
-        for (prefix, calls) in [("odeon_", plain), (REPLICA, replica)] {
-            let names = identifiers_after(calls, "metric(\"").chain(identifiers_after(calls, "gauge(\""));
-            metrics.extend(names.map(|name| format!("{prefix}{name} gauge")));
-        }
-    }
-    metrics
-}
-
-#[test]
-fn every_metric_is_documented() {
-    let page = read("docs/metrics.md");
-    let metrics = exported_metrics();
-    let catalog = page.replace(section(&page, "What to alert on"), "");
-    let listed = rows(&catalog).iter().map(|row| format!("{} {}", row[0].trim_matches('`'), row[1])).collect();
-    assert_documented("metrics.md", &metrics, &listed, 50);
-    for name in identifiers_after(&page, "odeon_").map(|name| format!("odeon_{name}")) {
-        assert!(metrics.iter().any(|metric| identifier(metric) == name), "metrics.md mentions the unknown {name}");
-    }
 }
 
 /// Returns the arms of a `match self`, as the variant and the first string of the arm.

@@ -10,6 +10,8 @@ mod logs;
 mod orphans;
 mod output;
 mod python;
+#[cfg(test)]
+mod reference;
 mod signals;
 mod systemd;
 mod toml_errors;

@@ -50,7 +50,7 @@ pub use builds::Interpreters;
 pub use config::{AgentConfig, Bind, WorkerCommand};
 pub use end::AgentEnd;
 pub use http::CredentialError;
-pub use observe::{OtlpEndpoint, OtlpEndpointError, RecentLog};
+pub use observe::{OtlpEndpoint, OtlpEndpointError, RecentLog, metric_families};
 pub use odeon_cluster::table;
 pub use odeon_cluster::{capability, problems, requirement};
 pub use odeon_convention::{self as convention, identity};

@@ -1,45 +1,24 @@
 //! All limits of the runtime. Everything that can grow has its limit here.
 //!
+//! The limits that users can meet are declared in `limits/documented.rs`, from which `docs/limits.md` is generated.
+//!
 //! A *flow* is the ordered stream of messages from one sender to one receiver. A message is *unsettled* until its sender knows the outcome.
 //! A *lane* is one of the streams that carry frames between two agents.
+
+mod documented;
+
+pub use documented::*;
 
 use crate::frame::HEADER_BYTES;
 use std::time::Duration;
 
-/// The maximum length of a complete global name.
-pub const NAME_BYTES_MAX: usize = 512;
-/// The maximum length of a type name or a message name.
-pub const TYPE_NAME_BYTES_MAX: usize = 128;
-/// The maximum length of a host name.
-pub const HOST_NAME_BYTES_MAX: usize = 64;
-/// The maximum length of a capability's key.
-pub const CAPABILITY_KEY_BYTES_MAX: usize = 64;
-/// The maximum length of a capability's value, as a string.
-pub const CAPABILITY_VALUE_BYTES_MAX: usize = 256;
-/// The maximum number of capabilities per host.
-pub const CAPABILITIES_MAX: usize = 128;
-/// The maximum length of a requirement expression.
-pub const REQUIREMENT_BYTES_MAX: usize = 1024;
-/// The maximum number of nested arrays and objects in an `odeon::Json` that is saved or sent.
-pub const JSON_DEPTH_MAX: usize = 256;
-/// The maximum size of an actor's arguments if they are recorded, because it has a name, a restart policy or a remote parent.
-pub const ARGS_BYTES_MAX: usize = 16 << 10;
-
-/// The maximum size of a type's schema (shape). A type with a larger schema is opaque.
-pub const SHAPE_BYTES_MAX: usize = 64 << 10;
 /// The maximum number of schemas from other builds that one process stores.
 pub const SHAPES_MAX: usize = 16 << 10;
 /// The total size of the schemas that one agent stores. Above it, the oldest are dropped.
 pub const SHAPES_KEPT_BYTES: usize = 32 << 20;
 
-/// The maximum serialized size of a durable actor's fields.
-pub const STATE_BYTES_MAX: usize = 1 << 20;
 /// Fields of this size are reported as a problem.
 pub const STATE_BYTES_LARGE: usize = STATE_BYTES_MAX / 4 * 3;
-/// The size of an actor's reminders and tasks above which a transaction is undone, and of an outbox above which it overflows.
-pub const WORKFLOW_BYTES_MAX: usize = 1 << 20;
-/// The maximum size of a saved state, including its workflow data and the roots of its tables.
-pub const SAVE_BYTES_MAX: usize = 10 << 20;
 const _: () = assert!(
     STATE_BYTES_MAX + 2 * WORKFLOW_BYTES_MAX + RECEIPTS_BYTES + 3 * IDEMPOTENCY_BYTES_MAX + OVERFLOW_PAUSE_BYTES
         < SAVE_BYTES_MAX,
@@ -61,10 +40,6 @@ pub const STATE_PAGE_BYTES: usize = 1 << 20;
 /// The total size of the saves that one process may have in flight. Further saves wait.
 pub const STATES_SAVING_BYTES: usize = 16 << 20;
 
-/// The maximum size of a table's encoded key.
-pub const TABLE_KEY_BYTES_MAX: usize = 4 << 10;
-/// The maximum size of a row's serialized value.
-pub const TABLE_ROW_BYTES_MAX: usize = 64 << 10;
 /// A leaf is split when its rows exceed this size. With its name and its schema it has to fit into 8 KiB, because redb would otherwise use 16.
 pub const TABLE_LEAF_BYTES: usize = (8 << 10) - 768;
 /// The same for a branch. It is smaller, because a change to a very large table rewrites one branch for each leaf.
@@ -77,14 +52,10 @@ pub const TABLE_BUFFERS_BYTES: usize = 256 << 10;
 pub const TABLE_PAGES_AT_ONCE: usize = 256;
 /// The maximum number of pages in one request to an agent. The saves of states can pass between two requests.
 pub const TABLE_PAGES_PER_REQUEST: usize = 64;
-/// An actor's tables refuse changes while their buffers have this size. That is enough to convert any map that fits into a state.
-pub const TABLE_CHANGES_BYTES_MAX: usize = 3 << 20;
 /// The room that a saved state has for the roots of its tables, beside that for its other fields.
 pub const TABLE_ROOTS_BYTES_MAX: usize = 4 << 20;
 /// A long range is read in batches of this size.
 pub const TABLE_BATCH_BYTES: usize = 64 << 10;
-/// The maximum size of a range that is collected into one list.
-pub const TABLE_RANGE_BYTES_MAX: usize = 32 << 20;
 /// How often a reader outside of a handler starts again, because a flush has replaced the page that it needs.
 pub const TABLE_READ_ATTEMPTS: u32 = 100;
 /// The memory in which one process caches pages.
@@ -94,8 +65,6 @@ pub const TABLE_FLUSHES_AT_ONCE: usize = 32;
 /// The size of the buffers that one process flushes at a time. Its agent holds their pages until they are committed.
 pub const TABLE_FLUSHING_BYTES: usize = 8 << 20;
 
-/// The maximum size of a frame's body.
-pub const BODY_BYTES_MAX: usize = 64 << 20;
 /// The maximum total size of a frame's extensions.
 pub const EXTENSION_BYTES_MAX: usize = 4 << 10;
 /// The maximum size of a string or an ask chain in an extension.
@@ -113,8 +82,6 @@ const _: () = assert!(
 const _: () =
     assert!(NAME_BYTES_MAX < EXTENSION_TEXT_BYTES_MAX, "an overlong name must still be too long after truncation");
 
-/// The capacity of a mailbox in messages, unless the actor type sets another.
-pub const MAILBOX_DEFAULT: usize = 1024;
 /// The mailbox length at which tells that other actors forward are returned instead of being queued.
 pub const FORWARDED_MAX: usize = 64 << 10;
 /// The number of unsettled messages that a flow may have until the first report of its receiver.
@@ -145,8 +112,6 @@ pub const DEAD_LETTER_LISTENERS_MAX: usize = 64;
 pub const HOST_WATCHERS_MAX: usize = 64;
 /// The maximum number of open flows per worker.
 pub const FLOWS_MAX: usize = 1 << 20;
-/// The maximum number of outstanding asks per worker.
-pub const ASKS_MAX: usize = 1 << 20;
 /// The size above which a frame counts as large. Large frames are sent in chunks, interleaved with other frames.
 pub const LARGE_FRAME_BYTES: usize = 128 << 10;
 /// The size of one chunk of large frames. Other frames wait for about one chunk at each hop.
@@ -157,8 +122,6 @@ pub const CHUNKS_AHEAD: u32 = 1;
 pub const FLOW_LARGE_BYTES: usize = BODY_BYTES_MAX;
 /// The bytes of large frames that may be queued for one worker, client or agent before senders wait. One frame may exceed the limit.
 pub const LARGE_QUEUE_BYTES: usize = BODY_BYTES_MAX;
-/// The maximum number of one worker's actors in a listing.
-pub const ACTORS_LISTED_MAX: usize = 100_000;
 /// The bytes that may be queued for one worker, client or agent before senders wait.
 pub const LINK_QUEUE_BYTES: usize = 8 << 20;
 /// The size of the shared-memory ring buffer between a process and its agent, in each direction.
@@ -196,46 +159,15 @@ pub const COMES_BACK_FOR: Duration = Duration::from_secs(600);
 /// The number of flows that an agent remembers after returning their messages because the name was on another host.
 pub const BOUNCED_KEPT: usize = 64 << 10;
 
-/// The maximum number of deployments per cluster.
-pub const DEPLOYMENTS_MAX: usize = 256;
 /// The maximum size of one deployment command, which contains settings and hosts, types, or the reason for a failure.
 pub const DEPLOY_STEP_BYTES_MAX: usize = 192 << 10;
-/// The maximum size of a deployed executable.
-pub const BUILD_BYTES_MAX: u64 = 1 << 30;
 /// The chunk size for transferring an executable. It is small because leases and heartbeats use the same connection.
 pub const BUILD_CHUNK_BYTES: usize = 256 << 10;
-/// The maximum number of rollouts in the history of one deployment.
-pub const HISTORY_ENTRIES_MAX: usize = 50;
 /// The maximum size of one deployment's history. The current and the previous version are always kept.
 pub const HISTORY_BYTES_MAX: usize = 32 << 10;
-/// The earlier builds of one deployment that voters keep for `odeon rollback --to`.
-pub const HISTORY_BUILDS_MAX: usize = 5;
-
-/// The maximum number of workers per agent.
-pub const WORKERS_MAX: usize = 1024;
-/// The maximum number of processes of one worker on one host. Each counts towards [`WORKERS_MAX`].
-pub const PROCESSES_MAX: usize = 256;
-/// The maximum number of clients per agent.
-pub const CLIENTS_MAX: usize = 1024;
-/// The maximum number of HTTP connections per agent. The effective limit is lower if the agent's limit on open files is low.
-pub const HTTP_CONNECTIONS_MAX: usize = 1024;
-/// The timeout for receiving the headers of an HTTP request, measured from the previous request.
-pub const HTTP_HEAD_WAIT: Duration = Duration::from_secs(15);
-/// The timeout for receiving the body of an HTTP request.
-pub const HTTP_BODY_WAIT: Duration = Duration::from_secs(60);
-/// An HTTP connection is closed if its client has read nothing of a pending response for this long.
-pub const HTTP_UNREAD_FOR: Duration = Duration::from_secs(60);
-/// The total size of the large HTTP requests that one agent handles at once. Further ones are refused.
-pub const HTTP_BODIES_BYTES: usize = 4 * BODY_BYTES_MAX;
-/// The maximum size of an HTTP request that creates an actor. It has to fit into a request to another agent.
-pub const HTTP_CREATION_BYTES_MAX: usize = CONTROL_BYTES_MAX - (1 << 20);
-/// The maximum number of types in one worker's `Hello`.
-pub const TYPES_MAX: usize = 4096;
 
 /// The durable types whose schemas a host or a state folder records. The oldest record makes room, and its type is then reviewed again.
 pub const SCHEMA_RECORDS_MAX: usize = 4096;
-/// The maximum number of creations per agent that wait for a suitable host. Further ones fail immediately if no host is suitable.
-pub const CREATIONS_WAITING_MAX: usize = 4096;
 /// The maximum number of child exit notifications that wait for the parents' host to accept them.
 ///
 /// Further notifications are dropped, and this is logged.
@@ -244,20 +176,10 @@ pub const CHILD_ENDS_KEPT: usize = 64 << 10;
 pub const LOSSES_KEPT: usize = 64 << 10;
 /// An agent forgets a troupe that it has not used for this long.
 pub const TROUPE_KEPT_FOR: Duration = Duration::from_secs(60);
-/// The maximum number of members per troupe.
-pub const TROUPE_MEMBERS_MAX: usize = 4096;
-/// The maximum number of hosts per cluster.
-pub const HOSTS_MAX: usize = 4096;
-/// The maximum number of join tokens per cluster. A token counts until it expires or is revoked.
-pub const TOKENS_MAX: usize = 4096;
-/// The maximum number of global names in the name directory. Archived actors do not count.
-pub const NAMES_MAX: usize = 1 << 20;
 /// The number of epochs that one grant reserves for an actor that can be deactivated. Each instance uses one.
 ///
 /// It has to stay small, because a recovery assumes that a cluster uses at most 4,096 epochs per millisecond.
 pub const EPOCHS_PER_GRANT: u8 = 64;
-/// The maximum number of archived actors in a list of the global names.
-pub const ARCHIVED_LISTED_MAX: usize = 100_000;
 /// The number of requests whose results the directory remembers in order to recognize retries.
 pub const REQUESTS_KEPT: usize = 64 << 10;
 /// The number of departed or evicted members that the directory remembers.
@@ -266,8 +188,6 @@ pub const FORMER_MEMBERS_KEPT: usize = 4096;
 pub const DELTAS_KEPT: usize = 16 << 10;
 /// The maximum length of an address that other agents dial.
 pub const DIAL_BYTES_MAX: usize = 256;
-/// The maximum size of a backup of the name directory.
-pub const BACKUP_BYTES_MAX: u64 = 4 << 30;
 /// The maximum number of commands in one entry of the directory's log.
 pub const BATCH_MAX: usize = 1000;
 /// The approximate size limit of one log entry, and of all entries in one message to another voter.
@@ -279,8 +199,6 @@ pub const STDERR_KEPT_BYTES: usize = 64 << 10;
 /// The maximum number of runner threads that are added to replace blocked ones.
 pub const SPARE_RUNNERS_MAX: usize = 64;
 
-/// The maximum size of the tells and publications of one handler of a durable actor, which wait for its commit.
-pub const HANDLER_SENDS_BYTES_MAX: usize = 64 << 20;
 /// A durable actor takes no message while this many of its tells and publications wait for a commit or for room.
 pub const SEND_QUEUE_ITEMS: usize = 4096;
 /// See [`SEND_QUEUE_ITEMS`].
@@ -327,8 +245,6 @@ pub const JOIN_ANSWER_BYTES_MAX: usize = 1 << 20;
 pub const HANDSHAKES_MAX: usize = 128;
 /// How many of those handshakes may be joins. The limit prevents slow joining hosts from locking out members.
 pub const JOINS_MAX: usize = HANDSHAKES_MAX / 4;
-/// The maximum number of seeds that form a cluster together.
-pub const SEEDS_MAX: usize = 15;
 /// The maximum number of hosts per second that one agent dials back to tell them whether they are reachable.
 pub const DIAL_BACKS_MAX: usize = 4;
 /// The maximum number of concurrent requests from one peer. Urgent and ordinary requests are counted separately.
@@ -363,27 +279,13 @@ pub const MEMBER_START_TIMEOUT: Duration = Duration::from_secs(60);
 pub const WORK_STUCK: Duration = Duration::from_secs(15);
 /// The list of problems has at most this many of each kind.
 pub const PROBLEMS_PER_KIND_MAX: usize = 20;
-/// The most entries in one page of a list, or in one reply with events or log lines.
-pub const PAGE_ENTRIES_MAX: usize = 10_000;
 /// The pairs of actor type and message for which an agent keeps figures. Further pairs are counted together.
 pub const HANDLER_SERIES_MAX: usize = 500;
 
-/// An outbox is full with this many deliveries, or with [`OUTBOX_BYTES`] of messages. The actor then takes no messages that could add more.
-pub const OUTBOX_DELIVERIES: usize = 512;
-/// See [`OUTBOX_DELIVERIES`].
-pub const OUTBOX_BYTES: usize = 128 << 10;
 /// The maximum number of deliveries that one actor has in flight. At most half of them are retries after a timeout.
 pub const DELIVERIES_IN_FLIGHT_MAX: usize = 64;
-/// A cycle of deliveries stops when its outboxes have this many entries, or [`OUTBOX_BYTES_MAX`] of messages.
-pub const OUTBOX_DELIVERIES_MAX: usize = 1 << 19;
-/// See [`OUTBOX_DELIVERIES_MAX`].
-pub const OUTBOX_BYTES_MAX: usize = OUTBOX_DELIVERIES_MAX * (OUTBOX_BYTES / OUTBOX_DELIVERIES);
 /// The size at which an actor's receipts overflow.
 pub const RECEIPTS_BYTES: usize = 1 << 20;
-/// The maximum size of one actor's receipts. Further deliveries wait at their senders.
-pub const RECEIPTS_BYTES_MAX: usize = 32 << 20;
-/// The maximum stored size of the deliveries of one transaction.
-pub const OVERFLOW_CHANGES_BYTES_MAX: usize = 3 << 20;
 /// An actor takes no messages that could change it while this much of its overflow is not in pages.
 pub const OVERFLOW_BUFFER_BYTES: usize = 2 << 20;
 /// Beyond this, it also stops removing entries from its overflow, because a removal takes room until it is flushed.
@@ -402,28 +304,16 @@ pub const FAILED_RUNS_PER_KEY: usize = 10;
 pub const ATTEMPT_CLEANUP: Duration = DEPLOY_GRACE;
 /// An actor that needs an operator runs at this interval to report that. This keeps it in the due index, through which it is listed.
 pub const REPORT_INTERVAL: Duration = Duration::from_secs(60);
-/// An actor with this many tasks, or with [`TASK_INPUTS_BYTES`] of their inputs, refuses the messages whose handlers are known to add tasks.
-pub const TASKS_PER_ACTOR: usize = 1024;
-/// See [`TASKS_PER_ACTOR`].
-pub const TASK_INPUTS_BYTES: usize = WORKFLOW_BYTES_MAX / 2;
-/// The maximum size of a task's result, and of all results that are stored with one actor.
-pub const TASK_RESULT_BYTES_MAX: usize = WORKFLOW_BYTES_MAX / 2;
 /// How many attempts of one task function run at once in a process, unless it sets `concurrency`.
 pub const TASK_CONCURRENCY: u32 = 256;
 /// The timeout of one attempt, unless the task sets `timeout`.
 pub const TASK_TIMEOUT: Duration = Duration::from_secs(600);
-/// The maximum length of an idempotency key.
-pub const IDEMPOTENCY_KEY_BYTES_MAX: usize = 255;
 /// Every idempotency key is kept for at least this long.
 pub const IDEMPOTENCY_KEPT_MIN: Duration = Duration::from_secs(60);
 /// The latest [`IDEMPOTENCY_KEYS_KEPT`] keys of an actor are kept for this long, if they fit into half of [`IDEMPOTENCY_BYTES_MAX`].
 pub const IDEMPOTENCY_KEPT: Duration = Duration::from_secs(24 * 3600);
 /// See [`IDEMPOTENCY_KEPT`].
 pub const IDEMPOTENCY_KEYS_KEPT: usize = 256;
-/// The maximum size of one actor's keys and stored replies. Asks with new keys are refused above it.
-pub const IDEMPOTENCY_BYTES_MAX: usize = 256 << 10;
-/// A larger reply to a keyed ask is sent but not stored.
-pub const STORED_REPLY_BYTES_MAX: usize = 64 << 10;
 /// A host whose clock differs from the voters' median by more than this uses the median for reminders and expiry.
 pub const CLOCK_SKEW_MAX: Duration = Duration::from_secs(60);
 /// The maximum number of entries in one page of the due index.
@@ -437,16 +327,8 @@ pub const DELETE_WAIT: Duration = Duration::from_secs(10);
 pub const WATCHERS_MAX: usize = 1 << 20;
 /// The messages that an inbox buffers in addition to its mailbox.
 pub const INBOX_MESSAGES: usize = 64;
-/// The size of a published message. A second copy as JSON is added if both together fit.
-pub const PUBLICATION_BYTES_MAX: usize = 120 << 10;
-/// The topics that one host subscribes to, and the topics for which one process keeps counting its publications.
-pub const TOPICS_MAX: usize = 256 << 10;
 /// The publishing processes of one topic whose losses a subscribing process detects.
 pub const TOPIC_PUBLISHERS_MAX: usize = 4096;
-/// The messages that a subscription outside of an actor buffers.
-pub const SUBSCRIPTION_MESSAGES: usize = 1024;
-/// The same in bytes.
-pub const SUBSCRIPTION_BYTES: usize = 4 << 20;
 /// An agent drops the publications for a process while this much is queued for it.
 pub const PUBLICATIONS_QUEUED_BYTES: usize = 8 << 20;
 /// How long a new subscription waits for the other hosts to learn of it.
@@ -455,5 +337,3 @@ pub const SUBSCRIBE_WAIT: Duration = Duration::from_secs(2);
 pub const STREAM_ITEMS: usize = 1024;
 /// The same in bytes. A larger item is buffered alone.
 pub const STREAM_BYTES: usize = 1 << 20;
-/// The remote clients of one agent. It is below [`CLIENTS_MAX`], so that local operators can always connect.
-pub const REMOTE_CLIENTS_MAX: usize = CLIENTS_MAX / 4 * 3;

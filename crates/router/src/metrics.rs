@@ -9,32 +9,39 @@ metrics! {
         /// The messages that this agent returned, by reason.
         pub returned_for: ByReason,
     }
-    /// Frames received from this host's workers and clients.
-    counter frames_from_processes,
-    /// Frames received from other agents.
-    counter frames_from_peers,
-    /// Frames sent to other agents.
-    counter frames_to_peers,
-    /// Messages that this agent returned to their senders.
-    counter returned,
-    /// Tells from the CLI and the HTTP API. They do not count as accepted.
-    counter client_messages,
-    /// Replies and returned messages whose recipient no longer exists.
-    counter dead_letters,
-    /// Replies, reports and returned messages that were dropped because the queue to their host was full.
-    counter answers_dropped,
-    /// Messages that this host's processes have published to topics.
-    counter publications,
-    /// Copies of published messages that were dropped because the queue to a process or host was full.
-    counter publications_dropped,
-    /// Frames rejected because they named a false sender, or because another agent sent an invalid frame.
-    counter refused,
-    /// Asks that passed through this agent and have no reply yet.
-    gauge asks_open,
-    /// Messages that are buffered while the actor of a global name is located or started.
-    gauge held,
-    /// Bytes that are buffered while the actor of a global name is located or started.
-    gauge held_bytes,
+    "Actors and global names" {
+        /// Messages that are buffered while the actor of a global name is located or started.
+        gauge held,
+        /// The size of the messages that are buffered while the actor of a global name is located or started.
+        gauge held_bytes,
+    }
+    "Messages sent" {
+        /// Tells from the CLI and the HTTP API. They do not count as accepted.
+        counter client_messages,
+    }
+    "Routing" {
+        /// Frames received from this host's workers and clients.
+        counter frames_from_processes,
+        /// Frames received from other agents.
+        counter frames_from_peers,
+        /// Frames sent to other agents.
+        counter frames_to_peers,
+        /// Asks that passed through this agent and have no reply yet.
+        gauge asks_open,
+        /// Messages that this agent returned to their senders.
+        counter returned,
+        /// Replies and returned messages whose recipient no longer exists. `odeon dead-letters` shows more than these.
+        counter dead_letters,
+        /// Messages that this host's processes have published to topics.
+        counter publications,
+        /// Copies of published messages that were dropped because the queue to a process or host was full.
+        counter publications_dropped,
+        /// Replies, reports and returned messages that were dropped because the queue to their host was full.
+        counter answers_dropped,
+        /// Frames that were rejected because they named a false sender, because another agent sent an invalid frame, or because a remote
+        /// client sent a pickle.
+        counter refused,
+    }
 }
 
 /// A number for each reason.

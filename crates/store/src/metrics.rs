@@ -10,16 +10,20 @@ metrics! {
         /// The states of durable actors that this host keeps, by the actors' type.
         pub states: Mutex<BTreeMap<Arc<str>, KeptStates>>,
     }
-    /// Durable actors whose records this host has asked the name directory to remove, so that only their states remain.
-    counter actors_archived,
-    /// Successful saves of this host's durable actors.
-    counter states_saved,
-    /// Saves that failed. A later save includes their changes.
-    counter states_not_saved,
-    /// Saved states that were loaded when a durable actor started on this host.
-    counter states_loaded,
-    /// Age in seconds of the oldest save or load that is still in flight.
-    gauge states_waiting_seconds,
+    "Actors and global names" {
+        /// Durable actors whose records this host has asked the name directory to remove, so that only their states remain.
+        counter actors_archived,
+    }
+    "Durable state" {
+        /// Successful saves of this host's actors.
+        counter states_saved,
+        /// Saves that failed. A later save includes their changes.
+        counter states_not_saved,
+        /// Saved states that were loaded when an actor started on this host.
+        counter states_loaded,
+        /// The age of this host's oldest save or load that is still in flight.
+        gauge states_waiting_seconds,
+    }
 }
 
 /// The stored states of one type.

@@ -31,42 +31,76 @@ impl Number {
     }
 }
 
-/// The current value of a metric, with its description.
+/// The description of a metric, which all of its series share.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct MetricFamily {
+    /// The section of `docs/metrics.md` that lists it.
+    pub topic: &'static str,
+    /// Its type in Prometheus, which is `counter`, `gauge` or `histogram`.
+    pub kind: &'static str,
+    /// Its name in the declaration.
+    pub short_name: &'static str,
+    /// The names of its labels.
+    pub labels: &'static [&'static str],
+    /// The doc comment of its declaration.
+    pub help: &'static str,
+}
+
+impl MetricFamily {
+    /// Returns its name in Prometheus.
+    #[must_use]
+    pub fn name(&self) -> String {
+        let suffix = if self.kind == "counter" { "_total" } else { "" };
+        format!("odeon_{}{suffix}", self.short_name)
+    }
+}
+
+/// The current value of a metric without labels.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Sample {
-    /// Either `counter` or `gauge`.
-    pub kind: &'static str,
-    /// The name of its field.
-    pub name: &'static str,
-    /// The doc comment of its field.
-    pub help: &'static str,
+    /// Its description.
+    pub family: &'static MetricFamily,
     /// Its value.
     pub value: u64,
 }
 
+/// Builds a [`MetricFamily`] from the parts of a declaration. The last part is the lines of its doc comment.
+#[macro_export]
+macro_rules! metric_family {
+    ($topic:literal, $kind:ident $name:ident [$($label:ident)*] $($help:literal)+) => {
+        $crate::counter::MetricFamily {
+            topic: $topic,
+            kind: stringify!($kind),
+            short_name: stringify!($name),
+            labels: &[$(stringify!($label)),*],
+            help: concat!($($help),+).trim_ascii(),
+        }
+    };
+}
+
 /// Declares a struct with a [`Number`] for each `counter` and `gauge`, and a method `samples` that reads them all.
+///
+/// The metrics are grouped by their section of `docs/metrics.md`. A doc comment is the help text there and in `/metrics`.
 #[macro_export]
 macro_rules! metrics {
     (
         $(#[$about:meta])* $visibility:vis struct $type:ident { $($fields:tt)* }
-        $($(#[doc = $help:literal])+ $kind:ident $name:ident,)*
+        $($topic:literal { $($(#[doc = $help:literal])+ $kind:ident $name:ident,)+ })+
     ) => {
         $(#[$about])*
         #[derive(Debug, Default)]
         $visibility struct $type {
-            $($(#[doc = $help])+ $visibility $name: $crate::counter::Number,)*
+            $($($(#[doc = $help])+ $visibility $name: $crate::counter::Number,)+)+
             $($fields)*
         }
 
         impl $type {
             /// Reads every counter and gauge.
             $visibility fn samples(&self) -> Vec<$crate::counter::Sample> {
-                vec![$($crate::counter::Sample {
-                    kind: stringify!($kind),
-                    name: stringify!($name),
-                    help: concat!($($help),+).trim(),
+                vec![$($($crate::counter::Sample {
+                    family: const { &$crate::metric_family!($topic, $kind $name [] $($help)+) },
                     value: self.$name.get(),
-                }),*]
+                }),+),+]
             }
         }
     };

@@ -1,9 +1,9 @@
-//! Groups the commands in `odeon --help`, and adds examples to their help texts. A test generates `docs/cli.md` from the result.
+//! Groups the commands in `odeon --help`, and adds examples to their help texts.
 
 use super::Cli;
 use clap::{Command, CommandFactory};
 
-const GROUPS: [(&str, &[&str]); 7] = [
+pub(crate) const GROUPS: [(&str, &[&str]); 7] = [
     ("Try it", &["demo", "new", "dev"]),
     (
         "Run a cluster",
@@ -156,13 +156,8 @@ fn with_examples(command: Command) -> Command {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use clap::{Arg, Parser};
+    use clap::Parser;
     use odeon_node::WorkerCommand;
-
-    const PAGE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/cli.md");
-    const INTRODUCTION: &str = "# Command line\n\n\
-        This page is generated from the help texts of `odeon`. [Errors](errors.md) explains the exit codes.\n\n\
-        Every command also takes these options:\n";
 
     #[test]
     fn every_command_is_in_one_group() {
@@ -182,54 +177,5 @@ mod tests {
             let parsed = Cli::try_parse_from(["odeon".to_owned()].into_iter().chain(words));
             assert!(parsed.is_ok(), "{example}: {parsed:?}");
         }
-    }
-
-    fn row(arg: &Arg) -> String {
-        let value =
-            arg.get_value_names().map_or_else(|| arg.get_id().as_str().to_uppercase(), |names| names[0].to_string());
-        let name = match arg.get_long() {
-            Some(flag) if arg.get_action().takes_values() && !arg.is_require_equals_set() => {
-                format!("--{flag} {value}")
-            }
-            Some(flag) => format!("--{flag}"),
-            None => value,
-        };
-        let mut text = arg.get_help().map(ToString::to_string).unwrap_or_default();
-        let defaults = arg.get_default_values().iter().filter(|_| arg.get_action().takes_values());
-        text.extend(defaults.map(|value| format!(" [default: {}]", value.display())));
-        text.extend(arg.get_env().map(|variable| format!(" [env: {}]", variable.display())));
-        format!("| `{name}` | {} |\n", text.replace('|', "\\|"))
-    }
-
-    fn options(command: &Command) -> String {
-        let rows: String = command.get_arguments().filter(|arg| !arg.is_hide_set()).map(row).collect();
-        if rows.is_empty() { rows } else { format!("\n| argument | meaning |\n|---|---|\n{rows}") }
-    }
-
-    fn section(parent: &str, command: &Command) -> String {
-        let name = format!("{parent} {}", command.get_name());
-        let about = command.get_long_about().or(command.get_about()).unwrap();
-        let mut text = format!("\n### {name}\n\n{}.\n{}", about.to_string().trim_end_matches('.'), options(command));
-        let examples = command
-            .get_after_help()
-            .map(|examples| examples.to_string().replace("Examples:", "").replace("\n  ", "\n"));
-        text.extend(examples.map(|examples| format!("\n```sh{examples}\n```\n")));
-        text.extend(command.get_subcommands().map(|child| section(&name, child)));
-        text
-    }
-
-    #[test]
-    fn the_reference_page_is_current() {
-        let root = command();
-        let mut page = format!("{INTRODUCTION}{}", options(&root));
-        for (title, names) in GROUPS {
-            page.push_str(&format!("\n## {title}\n"));
-            page.extend(names.iter().map(|name| section("odeon", root.find_subcommand(name).unwrap())));
-        }
-        if std::env::var_os("UPDATE_DOCS").is_some() {
-            std::fs::write(PAGE, &page).unwrap();
-        }
-        let is_current = std::fs::read_to_string(PAGE).is_ok_and(|written| written == page);
-        assert!(is_current, "docs/cli.md is outdated. Run `UPDATE_DOCS=1 cargo test --workspace reference_page`");
     }
 }

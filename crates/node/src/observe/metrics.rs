@@ -1,14 +1,16 @@
 //! The agent's counters, as `/metrics` shows them.
 
-use crate::observe::activity::HostActivity;
+use super::{activity::HostActivity, exposition::MetricWriter, families};
 use odeon_protocol::{Counts, control::Refusal, state::UnsavedStates};
 use odeon_router::{ByReason, RouterMetrics};
 use odeon_store::{KeptStates, ReplicaStatus, StoreMetrics, StoreStatus};
-use odeon_sys::{counter::Sample, metrics};
+use odeon_sys::{
+    counter::{MetricFamily, Sample},
+    metrics,
+};
 use parking_lot::Mutex;
 use std::{
     collections::BTreeMap,
-    fmt::Write as _,
     sync::{Arc, atomic::AtomicBool},
     time::{Duration, SystemTime},
 };
@@ -23,12 +25,81 @@ pub(crate) struct BackupStatus {
     pub(crate) failure: Option<Refusal>,
 }
 
+/// Returns the description of every metric that an agent exports.
+#[must_use]
+pub fn metric_families() -> Vec<&'static MetricFamily> {
+    let counted = Metrics::default().samples_of_all_layers().into_iter().map(|sample| sample.family);
+    counted.chain(families::ALL).collect()
+}
+
+fn render_returned(text: &mut String, returned: &ByReason) {
+    let mut metric = MetricWriter::begin(text, &families::RETURNED_FOR);
+    for (reason, count) in returned.all() {
+        metric.series(&[reason.word()], count);
+    }
+}
+
+fn render_backups(text: &mut String, backups: Option<&BackupStatus>) {
+    let Some(BackupStatus { interval, newest, .. }) = backups else { return };
+    MetricWriter::begin(text, &families::BACKUP_INTERVAL_SECONDS).value(interval.as_secs());
+    if let Some(age) = newest.map(|newest| newest.elapsed().unwrap_or_default()) {
+        MetricWriter::begin(text, &families::BACKUP_AGE_SECONDS).value(age.as_secs());
+    }
+}
+
+fn render_kept(text: &mut String, kept: &BTreeMap<Arc<str>, KeptStates>) {
+    if kept.is_empty() {
+        return;
+    }
+    let mut gauge = |family: &MetricFamily, read: fn(&KeptStates) -> u64| {
+        let mut metric = MetricWriter::begin(text, family);
+        for (type_name, states) in kept {
+            metric.series(&[type_name], read(states));
+        }
+    };
+    gauge(&families::STATES, |states| states.count);
+    gauge(&families::STATE_BYTES, |states| states.bytes);
+}
+
+fn render_unsaved(text: &mut String, unsaved: &[UnsavedStates]) {
+    if unsaved.is_empty() {
+        return;
+    }
+    let mut gauge = |family: &MetricFamily, read: fn(&UnsavedStates) -> u64| {
+        let mut metric = MetricWriter::begin(text, family);
+        for states in unsaved {
+            metric.series(&[&states.type_name], read(states));
+        }
+    };
+    gauge(&families::STATES_UNSAVED, |states| states.count);
+    gauge(&families::STATES_UNSAVED_BYTES, |states| states.bytes);
+    gauge(&families::STATES_UNSAVED_SECONDS, |states| states.seconds);
+}
+
+/// Renders the observed condition of the built-in state store.
+pub(crate) fn render_store(text: &mut String, store: &StoreStatus) {
+    MetricWriter::begin(text, &families::STATES_AVAILABLE).value(u64::from(store.available));
+    MetricWriter::begin(text, &families::STATES_MAY_LOSE).value(store.may_lose);
+    let mut gauge = |family: &MetricFamily, read: fn(&ReplicaStatus) -> Option<u64>| {
+        let mut metric = MetricWriter::begin(text, family);
+        for replica in &store.replicas {
+            if let Some(value) = read(replica) {
+                metric.series(&[&replica.host], value);
+            }
+        }
+    };
+    gauge(&families::STATE_REPLICA_UP, |replica| Some(replica.up.into()));
+    gauge(&families::STATE_REPLICA_COMPLETE, |replica| Some(replica.complete.into()));
+    gauge(&families::STATE_REPLICA_BEHIND, |replica| replica.behind);
+    gauge(&families::STATE_REPLICA_FAILING, |replica| Some(replica.fault.is_some().into()));
+}
+
 impl Metrics {
     /// Renders the metrics of all layers in the Prometheus text format.
     pub(crate) fn render(&self) -> String {
         let mut text = String::new();
-        for sample in [self.router.samples(), self.samples(), self.store.samples()].concat() {
-            render_sample(&mut text, sample);
+        for sample in self.samples_of_all_layers() {
+            MetricWriter::begin(&mut text, sample.family).value(sample.value);
         }
         render_returned(&mut text, &self.router.returned_for);
         render_kept(&mut text, &self.store.states.lock());
@@ -36,86 +107,11 @@ impl Metrics {
         render_backups(&mut text, self.backups.lock().as_ref());
         text
     }
-}
 
-fn render_sample(text: &mut String, Sample { kind, name, help, value }: Sample) {
-    let suffix = if kind == "counter" { "_total" } else { "" };
-    // Writing to a String does not fail.
-    let _ = writeln!(
-        text,
-        "# HELP odeon_{name}{suffix} {help}\n# TYPE odeon_{name}{suffix} {kind}\nodeon_{name}{suffix} {value}"
-    );
-}
-
-fn render_returned(text: &mut String, returned: &ByReason) {
-    text.push_str("# HELP odeon_returned_for_total Messages that this agent returned to their senders, by reason.\n");
-    text.push_str("# TYPE odeon_returned_for_total counter\n");
-    for (reason, count) in returned.all() {
-        // As above.
-        let _ = writeln!(text, "odeon_returned_for_total{{reason=\"{}\"}} {count}", reason.word());
+    fn samples_of_all_layers(&self) -> Vec<Sample> {
+        [self.samples(), self.router.samples(), self.store.samples()].concat()
     }
-}
 
-fn render_backups(text: &mut String, backups: Option<&BackupStatus>) {
-    let Some(BackupStatus { interval, newest, .. }) = backups else { return };
-    let mut gauge = |name, help, value: u64| render_sample(text, Sample { kind: "gauge", name, help, value });
-    gauge("backup_interval_seconds", "The interval of this host's scheduled backups.", interval.as_secs());
-    if let Some(age) = newest.map(|newest| newest.elapsed().unwrap_or_default()) {
-        gauge("backup_age_seconds", "The age of this host's newest scheduled backup.", age.as_secs());
-    }
-}
-
-fn render_kept(text: &mut String, kept: &BTreeMap<Arc<str>, KeptStates>) {
-    let mut metric = |name: &str, help: &str, of: fn(&KeptStates) -> u64| {
-        by_type(text, name, help, kept.iter().map(|(type_name, kept)| (&**type_name, of(kept))));
-    };
-    metric("states", "States in this host's replica, or in Postgres, by actor type.", |kept| kept.count);
-    metric("state_bytes", "Size of the stored states in bytes, by actor type.", |kept| kept.bytes);
-}
-
-fn render_unsaved(text: &mut String, unsaved: &[UnsavedStates]) {
-    let mut metric = |name: &str, help: &str, of: fn(&UnsavedStates) -> u64| {
-        by_type(text, name, help, unsaved.iter().map(|unsaved| (&*unsaved.type_name, of(unsaved))));
-    };
-    metric("states_unsaved", "Durable actors on this host whose last save failed, by type.", |of| of.count);
-    metric("states_unsaved_bytes", "Size in bytes of the states whose last save failed, by type.", |of| of.bytes);
-    metric("states_unsaved_seconds", "Longest time for which a state has not been saved, by type.", |of| of.seconds);
-}
-
-/// Renders the observed condition of the built-in state store.
-pub(crate) fn render_store(text: &mut String, store: &StoreStatus) {
-    let mut gauge = |name, help, value: u64| render_sample(text, Sample { kind: "gauge", name, help, value });
-    gauge("states_available", "1 if durable actors can start and save.", store.available.into());
-    gauge("states_may_lose", "Hosts that can be lost now without losing a committed save.", store.may_lose as u64);
-    let mut gauge = |name: &str, help: &str, of: fn(&ReplicaStatus) -> Option<u64>| {
-        let _ = writeln!(text, "# HELP odeon_state_replica_{name} {help}\n# TYPE odeon_state_replica_{name} gauge");
-        for (replica, value) in store.replicas.iter().filter_map(|replica| Some((replica, of(replica)?))) {
-            let _ = writeln!(text, "odeon_state_replica_{name}{{host={}}} {value}", label(&replica.host));
-        }
-    };
-    gauge("up", "1 if the replica is reachable.", |replica| Some(replica.up.into()));
-    gauge("complete", "1 if the replica counts toward quorums.", |replica| Some(replica.complete.into()));
-    gauge("behind", "States that the replica is known to lack.", |replica| replica.behind);
-    gauge("failing", "1 if the replica cannot write to its disk.", |replica| Some(replica.fault.is_some().into()));
-}
-
-/// Renders a gauge with one series for each actor type, or nothing if there are no values.
-fn by_type<'a>(text: &mut String, name: &str, help: &str, values: impl Iterator<Item = (&'a str, u64)>) {
-    for (at, (type_name, value)) in values.enumerate() {
-        if at == 0 {
-            // As above.
-            let _ = writeln!(text, "# HELP odeon_{name} {help}\n# TYPE odeon_{name} gauge");
-        }
-        let _ = writeln!(text, "odeon_{name}{{type={}}} {value}", label(type_name));
-    }
-}
-
-/// Quotes the value of a label. Prometheus knows only these three escapes, and rejects the whole page if it finds another one.
-pub(crate) fn label(value: &str) -> String {
-    format!("\"{}\"", value.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n"))
-}
-
-impl Metrics {
     /// Updates the message metrics from the counts of this host's running and exited processes.
     pub(crate) fn set_messages(&self, living: &Counts, ended: &Counts) {
         let mut all = living.clone();
@@ -157,70 +153,84 @@ metrics! {
         /// Whether the agent is about to stop, so that load balancers should avoid it.
         pub(crate) will_stop: AtomicBool,
     }
-    /// Messages from this host's processes to other processes that were accepted for delivery.
-    counter messages_accepted,
-    /// Accepted messages that the receiver finished or replied to.
-    counter messages_settled,
-    /// Accepted messages that were returned to their sender.
-    counter messages_returned,
-    /// Accepted messages that were reported as lost, so their outcome is unknown.
-    counter messages_unsettled,
-    /// Accepted messages that were still in flight in the last report of a sending process that has exited.
-    counter messages_unknown,
-    /// Accepted messages that are in flight.
-    gauge messages_outstanding,
-    /// Returned messages that may have arrived anyway, because their host became unreachable.
-    counter messages_doubtful,
-    /// Messages that bypassed flow control. They do not count as accepted.
-    counter messages_beside,
-    /// Messages that this host's processes received from other processes.
-    counter messages_taken,
-    /// Received messages that were handled.
-    counter messages_handled,
-    /// Received messages that were sent back unhandled, and tells whose handler failed.
-    counter messages_given_back,
-    /// Received messages that are queued or being handled.
-    gauge messages_waiting,
-    /// Dead letters that a listener missed because its queue was full.
-    counter letters_missed,
-    /// Worker processes that exited without being asked to.
-    counter workers_lost,
-    /// Worker processes started.
-    counter workers_started,
-    /// Global names granted to this host.
-    counter names_granted,
-    /// Planned moves of global names away from this host that have finished.
-    counter names_moved,
-    /// Actors that rebalancing has asked to leave this host.
-    counter actors_rebalanced,
-    /// Durable actors of this host that are deactivated and keep their grant.
-    gauge actors_deactivated,
-    /// Deactivated actors that were reactivated without a new grant.
-    counter actors_reactivated,
-    /// Attempts of this host, while it leads, to wake an actor whose reminder, delivery or expiry is due.
-    counter actors_woken,
-    /// Calls of `run_task` that started nothing, because an unfinished task had their key.
-    counter task_runs_skipped,
-    /// How many seconds ago the oldest unfinished reminder, delivery or expiry became due. Take the maximum over all hosts.
-    gauge overdue_seconds,
-    /// By how many seconds this host's clock differs from the voters' clocks, which it follows instead.
-    gauge clock_correction_seconds,
-    /// HTTP requests that passed access control.
-    counter http_requests,
-    /// Workers that are connected to this agent.
-    gauge workers,
-    /// Clients that are connected to this agent.
-    gauge clients,
-    /// Actors that this agent has started on this host. Anonymous actors that a worker creates locally are not included.
-    gauge records,
-    /// Times that a host was suspected of being down.
-    counter suspicions,
-    /// Hosts that this agent considers up.
-    gauge hosts_up,
-    /// Pairs of hosts in which one cannot reach the other, although other hosts reach both.
-    gauge missing_links,
-    /// 1 if the agent is ready.
-    gauge ready,
+    "Hosts and workers" {
+        /// 1 if the agent is ready, as in `/readyz`. It is also 0 if the agent cannot determine its status within 2 s.
+        gauge ready,
+        /// Hosts that this agent considers up.
+        gauge hosts_up,
+        /// Times that a host was suspected of being down.
+        counter suspicions,
+        /// Pairs of hosts in which one cannot reach the other, although other hosts reach both.
+        gauge missing_links,
+        /// Workers that are connected to this agent.
+        gauge workers,
+        /// Worker processes that the agent has started.
+        counter workers_started,
+        /// Worker processes that exited without being asked to.
+        counter workers_lost,
+        /// Clients that are connected to this agent.
+        gauge clients,
+        /// Requests to the agent's HTTP API that passed access control.
+        counter http_requests,
+    }
+    "Actors and global names" {
+        /// Actors that this agent has started on this host. Plain anonymous actors that a worker creates locally are not included.
+        gauge records,
+        /// Global names that were granted to this host.
+        counter names_granted,
+        /// Planned moves of global names away from this host that have finished.
+        counter names_moved,
+        /// Actors that rebalancing has asked to leave this host.
+        counter actors_rebalanced,
+        /// Durable actors of this host that are deactivated and keep their grant.
+        gauge actors_deactivated,
+        /// Deactivated actors that were reactivated without a new grant.
+        counter actors_reactivated,
+    }
+    "Messages sent" {
+        /// Messages from this host's processes to other processes that were accepted for delivery.
+        counter messages_accepted,
+        /// Accepted messages that the receiver finished, and asks that got a reply. The reply can be an error.
+        counter messages_settled,
+        /// Accepted messages that were returned to their sender.
+        counter messages_returned,
+        /// Accepted messages that were reported as lost, because the receiver's process or host failed or the sender lost its agent.
+        counter messages_unsettled,
+        /// Accepted messages that were still in flight in the last report of a sending process that has exited.
+        counter messages_unknown,
+        /// Accepted messages that are in flight.
+        gauge messages_outstanding,
+        /// The returned messages that may have arrived anyway, because their host became unreachable.
+        counter messages_doubtful,
+        /// Messages that bypassed flow control because they could not wait. Their outcome is not tracked, and they do not count as
+        /// accepted.
+        counter messages_beside,
+    }
+    "Messages received" {
+        /// Messages that this host's processes received from other processes for an existing actor.
+        counter messages_taken,
+        /// Received messages whose handler finished, and asks that were replied to.
+        counter messages_handled,
+        /// Received messages that were sent back unhandled, and tells whose handler failed. Some are then delivered to another actor.
+        counter messages_given_back,
+        /// Received messages that are queued or being handled.
+        gauge messages_waiting,
+    }
+    "Routing" {
+        /// Dead letters that a listener missed because its queue was full.
+        counter letters_missed,
+    }
+    "Reminders and deliveries" {
+        /// Attempts of this host, while it leads, to wake an actor whose reminder, delivery or expiry is due.
+        counter actors_woken,
+        /// Calls of `run_task` that started nothing, because an unfinished task had their key.
+        counter task_runs_skipped,
+        /// How long ago the oldest unfinished reminder, delivery or expiry became due. Take the maximum over all hosts. Less than 2 s is
+        /// reported as 0.
+        gauge overdue_seconds,
+        /// By how much this host's clock differs from the voters' clocks, which it follows instead.
+        gauge clock_correction_seconds,
+    }
 }
 
 #[cfg(test)]

@@ -7,6 +7,7 @@
 //! | `host` | answers for this host, by asking its workers |
 //! | `activity`, `stats`, `prometheus` | the figures of this host's handlers, their sum over the hosts, and their metrics |
 //! | `metrics` | the agent's counters, and the text of `/metrics` |
+//! | `families`, `exposition` | the declarations of the other metrics, and the text format of Prometheus |
 //! | `journal`, `events`, `letters` | this host's recent log lines, events and dead letters |
 //! | `resources` | this host's processors, memory and disk |
 //! | `traces` | samples and exports OpenTelemetry spans |
@@ -16,6 +17,8 @@ pub(crate) mod activity;
 pub(crate) mod changes;
 mod cluster;
 pub(crate) mod events;
+mod exposition;
+mod families;
 pub(crate) mod host;
 mod inspect;
 mod journal;
@@ -29,6 +32,7 @@ mod stats;
 pub(crate) mod traces;
 
 pub use journal::RecentLog;
+pub use metrics::metric_families;
 pub use traces::{OtlpEndpoint, OtlpEndpointError};
 
 use odeon_cluster::{HostView, Liveness};

@@ -50,7 +50,7 @@ pub use operations::{
     BackupPart, BackupReport, DrainReport, Moved, NewToken, PinnedNames, PlannedMoves, RebalanceHost, StayingName,
     StopReply, StoredState, StoredStates, TokenRow,
 };
-pub use problems::{HostResources, Problem, ProblemKind, Severity};
+pub use problems::{DocumentedProblem, HostResources, Problem, ProblemKind, Severity};
 pub use recent::{DeadLetterRow, Event, EventKind, LogLevel, LogLine, RecentQuery};
 pub use replies::{
     AdoptReply, CapabilityRow, CloseLinkReply, CreatedActor, DeleteReply, DeployReply, EndImportReply, EvictReply,
