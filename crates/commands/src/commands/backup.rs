@@ -1,7 +1,7 @@
 //! `odeon backup FILE` and `odeon restore FILE`.
 
 use super::{
-    backup_pipes::{self, PIPE, TemporaryFile},
+    backup_pipes::{self, PIPE},
     recovery::{NOT_EXACTLY_ONCE, ago},
     settings::join_address,
 };
@@ -118,8 +118,8 @@ pub(crate) async fn restore(args: RestoreArgs, as_json: bool) -> CommandOutcome 
         .map(|url| url.parse())
         .transpose()
         .map_err(|why| CommandFailure::usage(format!("restore: --state: {why}")))?;
-    let spooled = (file == *PIPE).then(|| TemporaryFile::of_standard_input(&data)).transpose()?;
-    let file = spooled.as_ref().map_or(file, |spooled| spooled.0.clone());
+    let spooled = (file == *PIPE).then(|| backup_pipes::copy_standard_input(&data)).transpose()?;
+    let file = spooled.as_ref().map_or(file, |spooled| spooled.to_path_buf());
     let size = file.metadata().map_or(0, |file| file.len());
     let mut reported = Instant::now();
     let mut progress = |step: &str, bytes: u64| {

@@ -8,14 +8,16 @@ use odeon_protocol::{
     state::unhex,
 };
 use std::{
-    fs::{self, File, OpenOptions},
+    fs,
     io::{self, IsTerminal, Write},
-    os::unix::fs::OpenOptionsExt,
-    path::{Path, PathBuf},
+    path::Path,
 };
+use tempfile::{NamedTempFile, TempPath};
 
 /// The file name that stands for standard output or standard input.
 pub(super) const PIPE: &str = "-";
+/// The name of the copy of standard input in a data directory.
+const INPUT_COPY: &str = "standard-input";
 
 /// Fetches a backup from the agent, and writes it to standard output.
 pub(super) async fn write(client: &AgentClient, options: BackupOptions) -> Result<BackupReport, CommandFailure> {
@@ -41,17 +43,15 @@ pub(super) async fn download(
     };
     check_free()?;
     let failed = |source| CommandFailure::failed(BackupError::Io { path: path.to_owned(), source });
-    // Two commands with the same path must not share a partial file.
-    let partial = path.with_added_extension(format!("{}.new", std::process::id()));
-    let (partial, mut file) = TemporaryFile::create(partial).map_err(failed)?;
+    let mut partial = partial_file(path).map_err(failed)?;
     let report = tokio::select! {
-        report = fetch(client, options, &mut file, &failed) => report?,
+        report = fetch(client, options, partial.as_file_mut(), &failed) => report?,
         Ok(()) = signals::wait() => return Err(CommandFailure::failed("backup: interrupted. No file was written")),
     };
-    file.sync_all().map_err(failed)?;
+    partial.as_file().sync_all().map_err(failed)?;
     // Another command may have finished meanwhile.
     check_free()?;
-    identity::put(&partial.0, path).map_err(failed)?;
+    identity::put(partial.path(), path).map_err(failed)?;
     Ok(BackupReport { file: path.to_owned(), ..report })
 }
 
@@ -74,34 +74,24 @@ async fn fetch(
     }
 }
 
-/// A private file that is removed on drop.
-pub(super) struct TemporaryFile(pub(super) PathBuf);
-
-impl TemporaryFile {
-    fn create(path: PathBuf) -> io::Result<(Self, File)> {
-        // A command that was killed may have left it.
-        _ = fs::remove_file(&path);
-        let file = OpenOptions::new().create_new(true).write(true).mode(0o600).open(&path)?;
-        Ok((Self(path), file))
-    }
-
-    /// Copies standard input into a new data directory. A restore needs a file, because it checks the whole backup before it writes.
-    pub(super) fn of_standard_input(data: &Path) -> Result<Self, CommandFailure> {
-        if io::stdin().is_terminal() {
-            return Err(CommandFailure::usage("restore: standard input is a terminal. Redirect a backup to it"));
-        }
-        let failed =
-            |error| CommandFailure::failed(format!("restore: cannot copy the backup into {}: {error}", data.display()));
-        let _lock = identity::lock_empty(data).map_err(CommandFailure::failed)?;
-        let (copy, mut file) = Self::create(data.join("standard-input")).map_err(failed)?;
-        io::copy(&mut io::stdin().lock(), &mut file).map_err(failed)?;
-        Ok(copy)
-    }
+/// Creates a private file beside `path`. Its name is random, because two commands with the same path must not share it.
+fn partial_file(path: &Path) -> io::Result<NamedTempFile> {
+    let mut prefix = path.file_name().unwrap_or_default().to_owned();
+    prefix.push(".");
+    tempfile::Builder::new().prefix(&prefix).suffix(".new").tempfile_in(path.parent().unwrap_or(path))
 }
 
-impl Drop for TemporaryFile {
-    fn drop(&mut self) {
-        // The file may have been renamed.
-        _ = fs::remove_file(&self.0);
+/// Copies standard input into a new data directory. A restore needs a file, because it checks the whole backup before it writes.
+pub(super) fn copy_standard_input(data: &Path) -> Result<TempPath, CommandFailure> {
+    if io::stdin().is_terminal() {
+        return Err(CommandFailure::usage("restore: standard input is a terminal. Redirect a backup to it"));
     }
+    let failed =
+        |error| CommandFailure::failed(format!("restore: cannot copy the backup into {}: {error}", data.display()));
+    let _lock = identity::lock_empty(data).map_err(CommandFailure::failed)?;
+    // A command that was killed may have left its copy.
+    _ = fs::remove_file(data.join(INPUT_COPY));
+    let mut copy = tempfile::Builder::new().prefix(INPUT_COPY).rand_bytes(0).tempfile_in(data).map_err(failed)?;
+    io::copy(&mut io::stdin().lock(), copy.as_file_mut()).map_err(failed)?;
+    Ok(copy.into_temp_path())
 }
