@@ -5,6 +5,7 @@ use serde::Serialize;
 use serde_json::Value;
 use std::io::{ErrorKind, Write, stderr, stdout};
 use tokio::sync::oneshot;
+use unicode_width::UnicodeWidthStr;
 
 /// Prints a line. Exits quietly on a broken pipe, and with an error on any other failure.
 pub(crate) fn line(text: impl AsRef<str>) {
@@ -58,20 +59,25 @@ pub(crate) fn table(heads: &[&str], rows: &[Vec<String>]) {
 }
 
 fn aligned(heads: &[&str], rows: &[Vec<String>]) -> Vec<String> {
-    let mut widths: Vec<usize> = heads.iter().map(|head| head.chars().count()).collect();
+    let mut widths: Vec<usize> = heads.iter().map(|head| head.width()).collect();
     for row in rows {
         for (width, cell) in widths.iter_mut().zip(row) {
-            *width = (*width).max(cell.chars().count());
+            *width = (*width).max(cell.width());
         }
     }
     let heads = heads.iter().map(|head| (*head).to_owned()).collect();
     std::iter::once(&heads)
         .chain(rows)
         .map(|row: &Vec<String>| {
-            let cells: Vec<String> = row.iter().zip(&widths).map(|(cell, width)| format!("{cell:<width$}")).collect();
+            let cells: Vec<String> = row.iter().zip(&widths).map(|(cell, width)| padded(cell, *width)).collect();
             cells.join("  ").trim_end().to_owned()
         })
         .collect()
+}
+
+/// Appends spaces until a cell fills `width` columns of a terminal.
+fn padded(cell: &str, width: usize) -> String {
+    format!("{cell}{}", " ".repeat(width - cell.width()))
 }
 
 /// Prints a list of JSON objects as a table, or `empty` if there are none. Each column is a header and a field name.
@@ -165,5 +171,11 @@ mod tests {
     fn columns_are_aligned_by_characters() {
         let rows = vec![vec!["é".into(), "1".into()], vec!["long".into(), "2".into()]];
         assert_eq!(aligned(&["a", "b"], &rows), ["a     b", "é     1", "long  2"]);
+    }
+
+    #[test]
+    fn wide_and_combining_characters_keep_the_columns_aligned() {
+        let rows = vec![vec!["東京".into(), "1".into()], vec!["e\u{301}".into(), "2".into()]];
+        assert_eq!(aligned(&["a", "b"], &rows), ["a     b", "東京  1", "e\u{301}     2"]);
     }
 }
