@@ -51,8 +51,6 @@ impl DemoReport {
             row("failover of every question of the killed host", format!("{:.1} s", self.failover_ms / 1e3)),
             row("acknowledged, but lost with the killed host", self.lost_after_last_save.to_string()),
             row("this service: POST, GET p50, p99, freshness p99", self.speed()),
-            // Measured once on two such cores; the figures are of the service that this example follows.
-            row("the same on Thespian and Falcon: POST, GET, GET p99", "367/s, 146/s, 27 ms".to_owned()),
         ];
         output::line("");
         output::table(&["", &format!("{} hosts, {} polls", self.hosts, self.polls)], &rows);
