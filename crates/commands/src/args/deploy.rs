@@ -94,7 +94,8 @@ pub(crate) struct ParseSizeError(String);
 
 /// Parses a size such as `512MiB`, `1.5 GB` or `2g`.
 pub(crate) fn size(text: &str) -> Result<u64, ParseSizeError> {
-    let (text, wrong) = (text.trim(), || ParseSizeError(text.to_owned()));
+    let wrong = || ParseSizeError(text.to_owned());
+    let text = text.trim();
     let (number, unit) =
         text.split_at(text.find(|letter: char| !letter.is_ascii_digit() && letter != '.').unwrap_or(text.len()));
     let unit: u32 = match &*unit.trim().to_lowercase() {

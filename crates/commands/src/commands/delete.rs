@@ -22,7 +22,7 @@ const FAILURES_SHOWN: u64 = 10;
 pub(crate) async fn run(client: &AgentClient, args: DeleteArgs, as_json: bool) -> CommandOutcome {
     let deleted = match (args.name, args.type_name) {
         (Some(name), _) if args.dismiss => {
-            return intervene(client, (&name, Intervention::DismissDeletion), "the actor is kept", as_json).await;
+            return intervene(client, &name, Intervention::DismissDeletion, "the actor is kept", as_json).await;
         }
         (Some(name), _) => delete_one(client, name, args.force).await?,
         (None, type_name) => delete_type(client, &type_name.unwrap_or_default(), args.yes, args.force).await?,

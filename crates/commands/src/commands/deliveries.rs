@@ -35,7 +35,7 @@ pub(crate) async fn run(client: &AgentClient, args: DeliveriesArgs, as_json: boo
             (sender, Intervention::ReturnDelivery { id, force }, format!("the delivery {id} was returned"))
         }
     };
-    intervene(client, (&sender, intervention), &done, as_json).await
+    intervene(client, &sender, intervention, &done, as_json).await
 }
 
 async fn list(client: &AgentClient, stuck: bool, limit: Option<NonZeroUsize>, as_json: bool) -> CommandOutcome {

@@ -103,7 +103,8 @@ pub(crate) async fn hosts(client: &AgentClient, all: bool, as_json: bool) -> Com
 async fn show_page(
     client: &AgentClient,
     table: &List,
-    (list, query): (ListKind, ListQuery),
+    list: ListKind,
+    query: ListQuery,
     as_json: bool,
 ) -> CommandOutcome {
     query.check(list).map_err(CommandFailure::usage)?;
@@ -142,7 +143,7 @@ async fn show_page(
 /// `odeon names`
 pub(crate) async fn names(client: &AgentClient, query: Option<ListQuery>, as_json: bool) -> CommandOutcome {
     if let Some(query) = query {
-        return show_page(client, &NAMES, (ListKind::Names, query), as_json).await;
+        return show_page(client, &NAMES, ListKind::Names, query, as_json).await;
     }
     let names: Vec<NameRow> = client.call(request::Names).await?;
     if as_json {
@@ -160,13 +161,13 @@ pub(crate) async fn names(client: &AgentClient, query: Option<ListQuery>, as_jso
 
 /// `odeon actors`
 pub(crate) async fn actors(client: &AgentClient, query: Option<ListQuery>, as_json: bool) -> CommandOutcome {
-    show_page(client, &ACTORS, (ListKind::Actors, query.unwrap_or_default()), as_json).await
+    show_page(client, &ACTORS, ListKind::Actors, query.unwrap_or_default(), as_json).await
 }
 
 /// `odeon troupes`
 pub(crate) async fn troupes(client: &AgentClient, query: Option<ListQuery>, as_json: bool) -> CommandOutcome {
     match query {
-        Some(query) => show_page(client, &TROUPES, (ListKind::Troupes, query), as_json).await,
+        Some(query) => show_page(client, &TROUPES, ListKind::Troupes, query, as_json).await,
         None => show(client, request::Troupes, &TROUPES, as_json).await,
     }
 }

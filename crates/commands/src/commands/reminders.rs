@@ -22,7 +22,7 @@ pub(crate) async fn run(client: &AgentClient, args: RemindersArgs, as_json: bool
             (name, Intervention::CancelReminder(key.as_str().into()), format!("the reminder {key:?} was cancelled"))
         }
     };
-    intervene(client, (name, intervention), &done, as_json).await
+    intervene(client, name, intervention, &done, as_json).await
 }
 
 async fn list(

@@ -14,7 +14,8 @@ use std::{collections::BTreeMap, num::NonZeroUsize};
 /// Sends a request to an actor, and prints `done` if it succeeds.
 pub(super) async fn intervene(
     client: &AgentClient,
-    (name, intervention): (&str, Intervention),
+    name: &str,
+    intervention: Intervention,
     done: &str,
     as_json: bool,
 ) -> CommandOutcome {

@@ -37,7 +37,7 @@ pub(crate) async fn run(client: &AgentClient, command: StateCommand, as_json: bo
             Ok(())
         }
         StateCommand::Rows { target, table, after, limit } => {
-            tables::print_rows(client, (&target, table.as_deref()), after.as_deref(), limit as usize, as_json).await
+            tables::print_rows(client, &target, table.as_deref(), after.as_deref(), limit as usize, as_json).await
         }
         StateCommand::Check => tables::check(client, as_json).await,
         StateCommand::Export { file, overwrite, no_count, skip_lost_rows, use_older_rows } => {

@@ -25,7 +25,7 @@ pub(crate) async fn run(client: &AgentClient, args: TasksArgs, as_json: bool) ->
             (name, Intervention::CancelTask(key.as_str().into()), format!("the task {key:?} was cancelled"))
         }
     };
-    intervene(client, (name, intervention), &done, as_json).await
+    intervene(client, name, intervention, &done, as_json).await
 }
 
 async fn list(client: &AgentClient, TasksArgs { type_name, limit, .. }: TasksArgs, as_json: bool) -> CommandOutcome {

@@ -1,6 +1,6 @@
 //! Parses the lines of an export.
 
-use super::{TABLES_FORMAT, wrong};
+use super::{TABLES_FORMAT, migrate, wrong};
 use crate::{commands::tables::ImportedRow, failure::CommandFailure};
 use odeon::client::state_from_json;
 use odeon_protocol::{
@@ -105,7 +105,8 @@ fn parse(line: &str, last: &mut LastState) -> Result<Line, LineError> {
         allow_data_loss: false,
         epoch: None,
     };
-    Ok(Line::State(imported, entry["format"].is_u64() && entry["counted"] != false))
+    let needs_count = entry["counted"] != false && !migrate::predates_counts(&entry);
+    Ok(Line::State(imported, needs_count))
 }
 
 /// Returns the numbered lines that are not blank, from the start of the input.

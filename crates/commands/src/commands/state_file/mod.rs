@@ -1,15 +1,15 @@
 //! `odeon state export` and `odeon state import`.
 //!
-//! An export has one line of JSON for each state, and then `{"format":2,"states":COUNT}`. Every line has `"format":2`, so a file that was
-//! cut at a line end can be told from an export of the previous release, which had neither. A state with reminders, deliveries or
-//! idempotency keys has `"format":3` instead, so that a release that would drop them refuses the file. With `--no-count`, there is no
-//! count, and every line has `"counted":false`.
+//! An export has one line of JSON for each state, and then `{"format":2,"states":COUNT}`. The count reveals a file that was cut at a
+//! line end. A state's line has `"format":2`, or `"format":3` if the state has reminders, deliveries or idempotency keys. With
+//! `--no-count`, there is no count, and every line has `"counted":false`.
 //!
 //! A state with tables has `"format":4`, and is followed by one line for each row. The last line then also counts the `rows`.
 
 mod export;
 mod import;
 mod lines;
+mod migrate;
 mod standalone;
 
 pub(super) use export::{ExportOptions, export};

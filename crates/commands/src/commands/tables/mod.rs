@@ -63,7 +63,8 @@ fn failure(pages: &Pages, table: &StoredTable, error: &TableError) -> CommandFai
 /// Runs `odeon state rows`.
 pub(super) async fn print_rows(
     client: &AgentClient,
-    (target, table): (&str, Option<&str>),
+    target: &str,
+    table: Option<&str>,
     after: Option<&str>,
     limit: usize,
     as_json: bool,
