@@ -6,10 +6,12 @@
 //! | [`store`] | the state store |
 //! | [`host`] | one host's workers, actors and disk |
 //! | [`work`] | the deliveries, reminders and deletion in a saved state |
+//! | [`verdict`] | the whole status, which it judges |
 //! | `watchlist` | which saved states are checked |
 
 pub mod host;
 pub mod store;
+pub mod verdict;
 mod watchlist;
 pub mod work;
 

@@ -1,6 +1,6 @@
 //! The status of the cluster, and its hosts, workers, links and state replicas.
 
-use super::{HostResources, Listed, Problem};
+use super::{ClusterVerdict, HostResources, Listed, Problem};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use std::{borrow::Cow, collections::BTreeMap};
@@ -40,6 +40,8 @@ pub struct Status {
     pub messages: Value,
     /// Everything that is wrong, the most urgent first.
     pub problems: Vec<Problem>,
+    /// Whether the data is safe, and whether the hosts tolerate a failure.
+    pub verdict: ClusterVerdict,
     /// The resources of the hosts that have responded.
     pub resources: BTreeMap<String, HostResources>,
 }

@@ -8,6 +8,7 @@
 //! | `replies` | the short replies that confirm a command |
 //! | `cluster` | the status, hosts, workers, links and state replicas |
 //! | `problems` | the list of problems, and the resources of hosts |
+//! | `verdict` | whether the data is safe, and whether the hosts tolerate a failure |
 //! | `actors` | lists of actors, global names and troupes (pools), and the details of one actor |
 //! | `workflows`, `tasks` | reminders, deliveries and tasks |
 //! | `types` | actor types and their messages |
@@ -33,6 +34,7 @@ mod tasks;
 #[cfg(test)]
 mod tests;
 mod types;
+mod verdict;
 mod workflows;
 
 pub use crate::operator::Request;
@@ -61,4 +63,5 @@ pub use schemas::SCHEMAS;
 pub use stats::{ActorLoad, HandlerStats, Percentiles, Stats, StatsPoint, StuckHandler};
 pub use tasks::{TaskRow, TaskStatus};
 pub use types::{MessageDetail, TypeDetail, TypeRow};
+pub use verdict::{ClusterVerdict, VerdictFinding, VerdictTone};
 pub use workflows::{DeliveryRow, ReminderRow, WorkflowDetail};

@@ -5,7 +5,7 @@ use crate::{
     controller::processes::{ProcessTable, UnitState},
     observe::Answers,
 };
-use odeon_cluster::problems::{self, FirstSeen, host, store};
+use odeon_cluster::problems::{self, FirstSeen, host, store, verdict};
 use odeon_protocol::{
     api::{EventKind, Problem, ProblemKind, Severity, Status},
     order::HostProblems,
@@ -53,7 +53,9 @@ impl ProblemAges {
         // A voter whose disk hangs is up, but commits nothing.
         status.failover &=
             !found.iter().any(|it| it.kind == ProblemKind::SlowDisk && it.severity == Severity::Critical);
-        Status { problems: problems::combine(found), ..status }
+        status.problems = problems::combine(found);
+        status.verdict = verdict::of(&status);
+        status
     }
 }
 

@@ -3,7 +3,7 @@
 import { chartPanel } from './chart.js';
 import { h } from './dom.js';
 import { NONE, bytes, capitalize, count, duration, list, plural, rate } from './format.js';
-import { assess, dataSafety } from './health.js';
+import { assess } from './health.js';
 import { hostMap } from './map.js';
 import { eventTable } from './tables.js';
 import { badge, bind, code, columns, empty, facts, heading, link, muted, notice, panel, prose, table } from './widgets.js';
@@ -29,7 +29,7 @@ export function overviewPage(page) {
     columns('two',
       panel(page, { id: 'map', title: 'Hosts and links', aside: link('hosts', 'All hosts'), feed: hosts, also: [status] },
         (rows) => hostMap(rows, status.value)),
-      panel(page, { id: 'replicas', title: 'State replicas', feed: status }, ({ states }) => stateStore(states))),
+      panel(page, { id: 'replicas', title: 'State replicas', feed: status }, ({ states, verdict }) => stateStore(states, verdict))),
     panel(page, { title: 'Recent events', aside: link('events', 'All events'), feed: page.feed('events?since=24h&limit=8') },
       (events) => eventTable(events) ?? empty('No events in the last 24 hours', '`odeon events` lists the changes in the cluster.')),
   ];
@@ -57,7 +57,7 @@ function keyFigures({ value: status, error }) {
     tile('Hosts up', () => [`${status.up} of ${status.hosts}`, status.failover ? 'Tolerates a host failure' : 'No failover']),
     tile('Leader', () => [status.leader ?? 'No quorum', plural(status.voters.length, 'voter')]),
     tile('Running actors', () => [count(status.actors), plural(status.names, 'global name')]),
-    tile('Saved states', () => [dataSafety(status.states).label, storeDetail(status.states)]));
+    tile('Saved states', () => [status.verdict.states.label, storeDetail(status.states)]));
 }
 
 function replicaCondition(replica) {
@@ -68,7 +68,7 @@ function replicaCondition(replica) {
   return replica.behind > 0 ? badge('behind', 'warn') : badge('complete');
 }
 
-function stateStore(store) {
+function stateStore(store, verdict) {
   if (!store) return empty('No state has been stored yet', 'Declare an actor type `durable`, and roll it out with `odeon deploy`.');
   if (store.database !== undefined) {
     return [
@@ -86,7 +86,7 @@ function stateStore(store) {
       ['Size', (replica) => (replica.up ? bytes(replica.bytes) : null), 'number'],
     ]),
     store.moving_to.length > 0 && notice('busy', `The states are moving to ${list(store.moving_to)}.`),
-    h('p', { class: 'note' }, `${capitalize(dataSafety(store).clause)}. `,
+    h('p', { class: 'note' }, `${capitalize(verdict.states.clause)}. `,
       prose('This covers committed saves. An actor whose type has `within` saves some time after a change.')),
   ];
 }
