@@ -128,3 +128,19 @@ impl Observer {
         }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use odeon_protocol::control::encode;
+    use serde_json::json;
+
+    /// The protocol crate knows the records only as bytes, so its own round trip does not cover them.
+    #[test]
+    fn schema_records_survive_postcard() {
+        let full = json!({ "previous": 1, "hidden": ["a"], "handlers": { "7": "00" }, "replies": { "7": "01" } });
+        let text = json!({ "empty": {}, "full": full }).to_string();
+        let records: SchemaRecords = serde_json::from_str(&text).unwrap();
+        assert_eq!(decode(&encode(&records)), Ok(records));
+    }
+}

@@ -57,6 +57,7 @@ macro_rules! orders {
 
         /// The report of any order, in the form in which it is sent.
         #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+        #[allow(clippy::large_enum_variant, reason = "a reply holds its report in a box")]
         pub enum HostReport {
             $(
                 #[doc = concat!("The report of [`", stringify!($name), "`].")]
