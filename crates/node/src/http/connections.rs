@@ -7,8 +7,9 @@
 
 use super::{
     HttpError, bad_query,
-    guard::{Peer, is_probe},
+    guard::Peer,
     pipeline::RequestPipeline,
+    routes::{Access, has_access},
 };
 use crate::doctor::open_files;
 use axum::{
@@ -163,7 +164,7 @@ async fn serve_requests(
     let service = service_fn(move |request: Request<Incoming>| {
         let pipeline = pipeline.clone();
         async move {
-            if admitted == Admitted::ForOneProbe && !is_probe(request.uri().path()) {
+            if admitted == Admitted::ForOneProbe && !has_access(request.uri().path(), Access::Open) {
                 return Ok::<_, Infallible>(too_many_connections());
             }
             Ok(pipeline.respond(request, peer).await)

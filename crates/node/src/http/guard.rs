@@ -1,13 +1,18 @@
 //! Access control for the HTTP interface.
 //!
-//! - A bearer token is required outside of loopback. The read-only token opens only the routes that [`is_readable`] lists.
+//! - A bearer token is required outside of loopback. The read-only token opens only the routes with [`Access::Read`].
 //! - An agent without a token serves only its own user and root.
 //! - If no token is required, an unknown `Host` header is refused. Otherwise a web page in the operator's browser could reach the agent under
 //!   its own domain name (DNS rebinding). IP addresses are accepted.
 //! - A POST must either be JSON, or have no body and not come from a web page. This prevents cross-site requests, because a page cannot
 //!   send JSON to another origin without permission.
 
-use super::{credentials::Credentials, error::HttpError, socket_owner};
+use super::{
+    credentials::Credentials,
+    error::HttpError,
+    routes::{Access, has_access},
+    socket_owner,
+};
 use axum::http::{HeaderMap, Method, StatusCode, header};
 use rustix::process::geteuid;
 use std::{
@@ -54,19 +59,6 @@ pub(super) struct AccessRules {
     pub(super) credentials: Credentials,
 }
 
-/// Returns whether the read-only token may get this path. Topics, dead letters and rows contain data. Logs and the arguments in a
-/// deployment's history may contain secrets.
-fn is_readable(path: &str) -> bool {
-    let Some(list) = path.strip_prefix("/v1/") else { return matches!(path, "/metrics" | "/openapi.json") };
-    matches!(list.split('/').next(), Some("actors" | "types"))
-        || matches!(list, "status" | "stats" | "hosts" | "names" | "troupes" | "workers")
-        || matches!(list, "reminders" | "deliveries" | "tasks" | "events" | "deployments")
-}
-
-pub(super) fn is_probe(path: &str) -> bool {
-    matches!(path, "/healthz" | "/readyz")
-}
-
 fn user_of(stream: &TcpStream, client: SocketAddr) -> io::Result<LocalUser> {
     let owner = socket_owner::of(client, stream.local_addr()?)?;
     Ok(if owner.is_root() || owner == geteuid() { LocalUser::Trusted } else { LocalUser::Other })
@@ -91,7 +83,7 @@ impl AccessRules {
         headers: &HeaderMap,
     ) -> Result<Rights, HttpError> {
         // Health probes can use any host name, and these endpoints reveal nothing sensitive.
-        if is_probe(path) {
+        if has_access(path, Access::Open) {
             return Ok(Rights::Read);
         }
         let host = headers.get(header::HOST).and_then(|host| host.to_str().ok()).unwrap_or_default();
@@ -107,7 +99,7 @@ impl AccessRules {
             return Ok(Rights::Read);
         }
         let rights = self.rights(user, headers)?;
-        if rights == Rights::Read && !(only_reads && is_readable(path)) {
+        if rights == Rights::Read && !(only_reads && has_access(path, Access::Read)) {
             let text = "the read-only token does not permit this. Use the token in --http-token-file";
             return Err(HttpError::new(StatusCode::FORBIDDEN, "read_only", text));
         }

@@ -1,12 +1,14 @@
-//! The HTTP interface. `docs/http.md` lists its routes.
+//! The HTTP interface. `docs/routes.md` lists its routes.
 //!
 //! | module | responsibility |
 //! |---|---|
 //! | `port`, `credentials` | the listener, its tokens and its certificate |
 //! | `connections`, `pipeline`, `body`, `guard`, `socket_owner` | the steps that every request passes through, including access control |
+//! | `routes` | the table of routes, with the access and the handler of each |
 //! | `actors` | creating and stopping actors, and sending messages to them |
 //! | `live` | topics and streaming replies, as server-sent events |
 //! | `queries` | lists, statistics, logs and events |
+//! | `probes` | liveness, readiness and metrics |
 //! | `workflows` | retrying, returning and cancelling deliveries, reminders and tasks |
 //! | `openapi` | the description of the routes and of the deployed messages |
 //! | `dashboard` | the files of the dashboard |
@@ -22,43 +24,34 @@ mod live;
 mod openapi;
 mod pipeline;
 mod port;
+mod probes;
 mod queries;
+mod routes;
 mod socket_owner;
 mod workflows;
 
 use crate::{
-    controller::{ControllerHandle, Placement, is_alone},
+    controller::{ControllerHandle, Placement},
     inner_client,
-    observe::{
-        metrics::{Metrics, render_store},
-        prometheus,
-        traces::Tracer,
-    },
+    observe::{metrics::Metrics, traces::Tracer},
 };
-use axum::{
-    Json, Router,
-    extract::{Query, State},
-    http::{StatusCode, header},
-    response::{IntoResponse, Response},
-    routing::{get, post},
-};
+use axum::http::StatusCode;
 pub use credentials::CredentialError;
 use error::HttpError;
 use guard::Caller;
 use odeon_convention::ConventionHandle;
 use odeon_protocol::{
     Address, Reason,
-    api::{Health, ListKind, StateStore},
+    api::Request,
     control::{Refusal, Spec},
     operator::OperatorCommand,
 };
 use odeon_transport::{json_client::JsonClient, socket::Socket};
 pub(crate) use port::{HttpPort, PortError};
-use queries::{answer, list};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use std::{io, sync::Arc, time::Duration};
-use tokio::{sync::oneshot, time::timeout};
+use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
 /// The longest wait for a reply.
@@ -89,90 +82,14 @@ pub(crate) async fn serve(port: HttpPort, socket: Socket, parts: HttpParts) -> i
     let HttpParts { controller, convention, metrics, tracer, stop } = parts;
     let gateway = Arc::new(inner_client::connect(socket, "http").await?);
     let streams = live::EventStreams::new(connections::most() / 2, stop.clone());
-    let routes =
-        routes(Arc::new(HttpState { convention, gateway, controller, metrics: metrics.clone(), tracer, streams }));
+    let shared = Arc::new(HttpState { convention, gateway, controller, metrics: metrics.clone(), tracer, streams });
+    let routes = routes::router().with_state(shared);
     port.serve(routes, metrics, stop).await;
     Ok(())
 }
 
-fn routes(shared: Arc<HttpState>) -> Router {
-    Router::new()
-        .route("/v1/actors", post(actors::create).get(|state, query| list(state, query, ListKind::Actors)))
-        .route("/v1/actors/{*target}", get(queries::inspect).delete(actors::stop))
-        .route("/v1/tell/{*path}", post(actors::tell))
-        .route("/v1/ask/{*path}", post(actors::ask))
-        .route("/v1/topics/{*topic}", get(live::subscribe))
-        .route("/v1/status", get(|state| answer(state, OperatorCommand::Status)))
-        .route("/v1/hosts", get(|state, query| list(state, query, ListKind::Hosts)))
-        .route("/v1/names", get(|state, query| list(state, query, ListKind::Names)))
-        .route("/v1/troupes", get(|state, query| list(state, query, ListKind::Troupes)))
-        .route("/v1/workers", get(|state| answer(state, OperatorCommand::Workers)))
-        .route("/v1/types", get(|state, query| list(state, query, ListKind::Types)))
-        .route("/v1/types/{name}", get(queries::describe_type))
-        .route("/v1/reminders", get(queries::reminders))
-        .route("/v1/reminders/retry", post(workflows::retry_reminder))
-        .route("/v1/reminders/cancel", post(workflows::cancel_reminder))
-        .route("/v1/rows/{*target}", get(queries::rows))
-        .route("/v1/tasks", get(queries::tasks))
-        .route("/v1/tasks/retry", post(workflows::retry_task))
-        .route("/v1/tasks/cancel", post(workflows::cancel_task))
-        .route("/v1/deliveries", get(queries::deliveries))
-        .route("/v1/deliveries/retry", post(workflows::retry_delivery))
-        .route("/v1/deliveries/return", post(workflows::return_delivery))
-        .route("/v1/deliveries/discard", post(workflows::discard_delivery))
-        .route("/v1/stats", get(|state| answer(state, OperatorCommand::Stats)))
-        .route("/v1/logs", get(|state, query| queries::recent(state, query, OperatorCommand::Logs)))
-        .route("/v1/events", get(|state, query| queries::recent(state, query, OperatorCommand::Events)))
-        .route("/v1/dead-letters", get(|state| answer(state, OperatorCommand::DeadLetters)))
-        .route("/v1/deployments", get(queries::deployments))
-        .route("/v1/deployments/{name}/history", get(queries::history))
-        .route("/openapi.json", get(openapi::serve))
-        .merge(dashboard::routes())
-        .route("/metrics", get(metrics))
-        .route("/healthz", get(|| async { "alive\n" }))
-        .route("/readyz", get(ready))
-        .fallback(|| async { no_such_page() })
-        .with_state(shared)
-}
-
 fn no_such_page() -> HttpError {
     HttpError::new(StatusCode::NOT_FOUND, "no_such_page", "there is no such endpoint")
-}
-
-/// How long `/metrics` waits for the agent's status. An unreachable replica delays the status by one second.
-const OBSERVE_TIMEOUT: Duration = Duration::from_secs(2);
-
-async fn metrics(State(shared): State<Arc<HttpState>>) -> Response {
-    // Prometheus scrapes every host, so none asks the others for their problems.
-    let status = async { reply_of(shared.controller.local_status()).await };
-    let observed = async { tokio::join!(shared.get::<Health>(OperatorCommand::Health), status) };
-    // The counters are most useful when the controller is stalled, so they do not wait for it for long.
-    let (health, status) =
-        timeout(OBSERVE_TIMEOUT, observed).await.map_or((None, None), |(health, status)| (health.ok(), status.ok()));
-    shared.metrics.ready.set(health.is_some_and(|health| health.ready).into());
-    let mut text = shared.metrics.render();
-    status.iter().for_each(|status| prometheus::render_problems(&mut text, &status.problems));
-    prometheus::render_resources(&mut text, *shared.metrics.resources.lock());
-    if let Some(StateStore::BuiltIn(store)) = status.and_then(|status| status.states) {
-        render_store(&mut text, &store);
-    }
-    prometheus::render(&mut text, &shared.metrics.activity.lock());
-    ([(header::CONTENT_TYPE, "text/plain; version=0.0.4")], text).into_response()
-}
-
-#[derive(serde::Deserialize)]
-struct ReadyQuery {
-    quorum: Option<String>,
-}
-
-async fn ready(State(shared): State<Arc<HttpState>>, Query(query): Query<ReadyQuery>) -> Result<Response, HttpError> {
-    let mut health: Health = shared.get(OperatorCommand::Health).await?;
-    if switch("quorum", query.quorum.as_deref())? && health.ready && is_alone(&shared.convention) {
-        health.ready = false;
-        health.waiting_for = Some("contact with a quorum of the voters".to_owned());
-    }
-    let status = if health.ready { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
-    Ok((status, Json(health)).into_response())
 }
 
 impl HttpState {
@@ -190,6 +107,10 @@ impl HttpState {
     async fn change(&self, command: OperatorCommand, caller: Caller) -> Result<Value, HttpError> {
         let author = format!("an HTTP client of {} at {}", self.convention.name(), caller.ip);
         reply_of(self.controller.operate(command, author)).await
+    }
+
+    async fn call<R: Request>(&self, request: R) -> Result<R::Reply, HttpError> {
+        self.get(request.into_command()).await
     }
 
     async fn get<T: DeserializeOwned>(&self, command: OperatorCommand) -> Result<T, HttpError> {
@@ -244,7 +165,7 @@ pub(crate) fn fuzz(bytes: &[u8]) {
     }
     match address(text) {
         Ok(address) => assert_eq!(address.to_string().parse(), Ok(address)),
-        Err(error) => assert_eq!(error.into_response().status(), StatusCode::NOT_FOUND),
+        Err(error) => assert_eq!(axum::response::IntoResponse::into_response(error).status(), StatusCode::NOT_FOUND),
     }
     let guard = guard::AccessRules { names: vec!["eu-1".to_owned()], ..Default::default() };
     assert!(!guard.knows(text) || text.len() < 256, "no host name is that long");

@@ -10,7 +10,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use odeon_protocol::{
-    api::{ActorDetail, ListKind, ListQuery, Page, RecentQuery},
+    api::{ListKind, ListQuery, Page, RecentQuery, request},
     operator::OperatorCommand,
 };
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
@@ -144,7 +144,7 @@ pub(super) async fn inspect(
     Extension(caller): Extension<Caller>,
     Path(target): Path<String>,
 ) -> Result<Json<Value>, HttpError> {
-    let mut detail: ActorDetail = shared.get(OperatorCommand::Inspect { target: shared.stored_name(target) }).await?;
+    let mut detail = shared.call(request::Inspect { target: shared.stored_name(target) }).await?;
     if caller.rights == Rights::Read && detail.state.take().is_some() {
         detail.notes.push("the read-only token does not show the state".to_owned());
     }

@@ -1,38 +1,39 @@
 //! `/openapi.json`: describes the HTTP interface and the messages of the deployed actor types, as OpenAPI 3.1.
 
 mod parameters;
-mod routes;
 
-use super::{HttpError, HttpState};
+use super::{
+    HttpError, HttpState,
+    routes::{ASK, Access, IDEMPOTENCY_KEY, ROUTES, Success, TELL},
+};
 use axum::{Json, extract::State};
 use odeon_protocol::{
-    api::{MessageDetail, SCHEMAS, TypeDetail},
+    api::{MessageDetail, SCHEMAS, TypeDetail, request},
     limits::{NAME_BYTES_MAX, TYPE_NAME_BYTES_MAX},
-    operator::OperatorCommand,
 };
-use routes::{ASK, ROUTES, Success, TELL};
 use serde_json::{Value, json};
 use std::sync::Arc;
 
 pub(super) async fn serve(State(shared): State<Arc<HttpState>>) -> Result<Json<Value>, HttpError> {
-    Ok(Json(document(&shared.get::<Vec<TypeDetail>>(OperatorCommand::DescribeTypes { name: None }).await?)))
+    Ok(Json(document(&shared.call(request::DescribeTypes { name: None }).await?)))
 }
 
 fn document(types: &[TypeDetail]) -> Value {
     let mut paths = json!({});
-    for &(method, path, success, query, summary) in ROUTES {
-        let mut fixed = operation(path, query, success);
-        fixed["summary"] = summary.into();
+    for route in ROUTES.iter().filter(|route| route.documented_path() != "/openapi.json") {
+        let path = route.documented_path();
+        let mut fixed = operation(&path, route.parameters, route.success);
+        fixed["summary"] = route.summary.into();
         fixed["tags"] = json!(["Odeon"]);
-        match success {
+        match route.success {
             Success::Created => fixed["requestBody"] = json!({ "required": true, "content": content(creation()) }),
             Success::Asked | Success::Told => fixed["requestBody"] = json!({ "content": content(json!({})) }),
             _ => {}
         }
-        if super::guard::is_probe(path) {
+        if route.access == Access::Open {
             fixed["security"] = json!([]);
         }
-        paths[path][method] = fixed;
+        paths[&path][route.method] = fixed;
     }
     for detail in types {
         for message in detail.messages.iter().filter(|message| !message.internal) {
@@ -52,7 +53,7 @@ fn document(types: &[TypeDetail]) -> Value {
 
 /// Adds the ask and the tell of one message to the actor `{type}/{key}`.
 fn add_message(paths: &mut Value, TypeDetail { type_name, durable, .. }: &TypeDetail, message: &MessageDetail) {
-    let ask = Vec::from_iter(ASK.iter().copied().filter(|name| *durable || *name != parameters::IDEMPOTENCY_KEY));
+    let ask = Vec::from_iter(ASK.iter().copied().filter(|name| *durable || *name != IDEMPOTENCY_KEY));
     let needs_body = message.schema["required"].get(0).is_some();
     for (verb, query, success) in [("ask", &ask[..], Success::Asked), ("tell", TELL, Success::Told)] {
         let path = format!("/v1/{verb}/{type_name}/{{key}}/{}", message.name);
@@ -143,15 +144,6 @@ fn creation() -> Value {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use std::collections::BTreeSet;
-
-    #[test]
-    fn every_route_is_described() {
-        let routes = include_str!("../mod.rs").split(".route(").skip(1).filter_map(|rest| rest.split('"').nth(1));
-        let routes = routes.map(|path| path.replace("{*path}", "{target}/{message}").replace('*', ""));
-        let described = ROUTES.iter().map(|route| route.1).chain(["/openapi.json"]).map(str::to_owned);
-        assert_eq!(routes.collect::<BTreeSet<_>>(), described.collect());
-    }
 
     #[test]
     fn internal_messages_are_left_out() {

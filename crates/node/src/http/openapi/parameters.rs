@@ -1,10 +1,9 @@
 //! The parameters in paths, queries and headers, with their constraints.
 
+use crate::http::routes::IDEMPOTENCY_KEY;
 use odeon_protocol::limits::IDEMPOTENCY_KEY_BYTES_MAX;
 use serde_json::{Value, json};
 
-/// The only parameter that is a header.
-pub(super) const IDEMPOTENCY_KEY: &str = "Idempotency-Key";
 pub(super) const DURATION: &str = r"^([0-9]{1,12}(\.[0-9]*)?|\.[0-9]+)(ms|s|m|h|d)$";
 /// The lists whose `after` is a due time and a name. In the others it is a name, so any string is valid.
 const ORDERED_BY_DUE_TIME: [&str; 3] = ["/v1/reminders", "/v1/tasks", "/v1/deliveries"];
