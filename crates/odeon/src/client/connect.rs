@@ -30,6 +30,19 @@ impl System {
     ///
     /// Returns [`Error::Unreachable`](crate::Error::Unreachable), with a suggested fix, if no agent is listening. Also fails if the
     /// agent rejects the connection.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// # use odeon::prelude::*;
+    /// # #[message(reply = u64)] pub struct Count;
+    /// # #[derive(Default)] pub struct Counter { count: u64 }
+    /// # #[actor("web.counter")] impl Counter { fn count(&mut self, _: Count) -> u64 { self.count } }
+    /// # async fn example() -> odeon::Result {
+    /// let system = System::connect().await?;
+    /// let count = system.named::<Counter>("visits").ask(Count).await?;
+    /// # Ok(()) }
+    /// ```
     pub async fn connect() -> Result<Self> {
         if let Some(inner) = current::system() {
             return Ok(Self { inner });

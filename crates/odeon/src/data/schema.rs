@@ -76,6 +76,7 @@ pub trait Schema: Serialize + DeserializeOwned {
 /// }
 /// ```
 #[derive(Clone, Copy, Debug)]
+#[doc(hidden)]
 pub struct Fingerprint(u64);
 
 impl Fingerprint {

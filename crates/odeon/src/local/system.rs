@@ -15,6 +15,20 @@ impl System {
     /// # Panics
     ///
     /// Panics if the operating system cannot create the required threads or sockets.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// # use odeon::prelude::*;
+    /// # #[message(reply = u64)] pub struct Count;
+    /// # #[derive(Default)] pub struct Counter { count: u64 }
+    /// # #[actor("web.counter")] impl Counter { fn count(&mut self, _: Count) -> u64 { self.count } }
+    /// # async fn example() -> odeon::Result {
+    /// let system = System::local();
+    /// let count = system.named::<Counter>("visits").ask(Count).await?;
+    /// system.stop().await;
+    /// # Ok(()) }
+    /// ```
     #[must_use]
     pub fn local() -> Self {
         Self::local_on(None)

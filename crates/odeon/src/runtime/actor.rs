@@ -196,6 +196,7 @@ pub trait Handler<M: Message>: Actor {
 }
 
 /// The per-message methods of a reference to actor `A`. `#[actor]` implements this for a generated wrapper around a [`RawRef`].
+#[doc(hidden)]
 pub trait Calls<A>: Clone + Send + Sync + 'static {
     /// Wraps an untyped reference.
     fn new(raw: RawRef) -> Self;
@@ -306,6 +307,7 @@ impl<R, K, T: IntoOutcome<R, K>, E: Display> IntoOutcome<R, marker::Tried<K>> fo
 
 /// The message types that an actor type handles. [`Actor::handlers`] fills this table.
 #[derive(Debug)]
+#[doc(hidden)]
 pub struct HandlerTable<A> {
     pub(crate) entries: Vec<HandlerEntry>,
     pub(crate) tasks: Vec<TaskKind>,

@@ -30,6 +30,7 @@ use std::collections::BTreeMap;
 ///
 /// The `Schema` implementations that `#[data]` and `#[message]` generate use this type. You need it only for a manual implementation.
 #[derive(Debug, Default)]
+#[doc(hidden)]
 pub struct ShapeWriter {
     bytes: Vec<u8>,
     /// The field defaults, keyed by the offset of the field's name. They are used when reading and are not part of `bytes`.

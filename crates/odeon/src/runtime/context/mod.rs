@@ -112,6 +112,20 @@ impl<A: Actor> Context<A> {
     }
 
     /// Returns the key that was passed to `named`, which is the part of the global name after its first `/`.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// # use odeon::prelude::*;
+    /// # #[message(reply = String)] pub struct Greet;
+    /// # #[derive(Default)] pub struct User;
+    /// #[actor("chat.user")]
+    /// impl User {
+    ///     fn greet(&mut self, _: Greet, ctx: &mut Context<Self>) -> String {
+    ///         format!("Hello, {}", ctx.key().unwrap_or("stranger"))
+    ///     }
+    /// }
+    /// ```
     #[must_use]
     pub fn key(&self) -> Option<&str> {
         self.global_name()?.split_once('/').map(|(_, key)| key)
@@ -151,6 +165,24 @@ impl<A: Actor> Context<A> {
     }
 
     /// Returns a reference to the actor of type `B` with the given key. See [`System::named`].
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// # use odeon::prelude::*;
+    /// # #[message] pub struct Visit { page: String }
+    /// # #[derive(Default)] pub struct Page;
+    /// # #[actor("web.page")] impl Page { fn visit(&mut self, _: Visit) {} }
+    /// # #[derive(Default)] pub struct Site;
+    /// #[actor("web.site")]
+    /// impl Site {
+    ///     async fn visit(&mut self, visit: Visit, ctx: &mut Context<Self>) -> odeon::Result {
+    ///         let page = ctx.named::<Page>(&visit.page);
+    ///         page.tell(visit).await?;
+    ///         Ok(())
+    ///     }
+    /// }
+    /// ```
     #[must_use]
     pub fn named<B: Actor>(&self, key: impl AsRef<str>) -> ActorRef<B> {
         self.system().named(key)
@@ -184,6 +216,24 @@ impl<A: Actor> Context<A> {
     ///
     /// This actor's `child_exited` hook is called when the child exits. An anonymous child is stopped when this actor exits, whereas a
     /// child with a global name keeps running.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// # use odeon::prelude::*;
+    /// # #[message] pub struct Fetch { url: String }
+    /// # #[derive(Default)] pub struct Fetcher;
+    /// # #[actor("crawl.fetcher")] impl Fetcher { fn fetch(&mut self, _: Fetch) {} }
+    /// # #[derive(Default)] pub struct Site;
+    /// #[actor("crawl.site")]
+    /// impl Site {
+    ///     async fn fetch(&mut self, fetch: Fetch, ctx: &mut Context<Self>) -> odeon::Result {
+    ///         let child = ctx.create::<Fetcher>(()).await?;
+    ///         child.tell(fetch).await?;
+    ///         Ok(())
+    ///     }
+    /// }
+    /// ```
     pub fn create<B: Actor>(&self, args: B::Args) -> Creation<B> {
         let head = self.cell.head();
         Creation::new(head.system.clone(), ActorType::of::<B>(), Some(head.serial), args)
@@ -199,6 +249,24 @@ impl<A: Actor> Context<A> {
     ///
     /// Ticks do not accumulate. If the actor falls behind, it receives no further tick until it has handled the previous one. The timer
     /// is cancelled when the actor exits.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// # use odeon::prelude::*;
+    /// # #[message] pub struct Flush;
+    /// # #[derive(Default)] pub struct Batch { lines: Vec<String> }
+    /// #[actor("log.batch")]
+    /// impl Batch {
+    ///     fn started(&mut self, ctx: &mut Context<Self>) {
+    ///         ctx.every(Duration::from_secs(5), Flush);
+    ///     }
+    ///
+    ///     fn flush(&mut self, _: Flush) {
+    ///         self.lines.clear();
+    ///     }
+    /// }
+    /// ```
     pub fn every<M: Message>(&mut self, period: Duration, message: M) -> Timer
     where
         A: Handler<M>,
@@ -208,6 +276,28 @@ impl<A: Actor> Context<A> {
     }
 
     /// Sends `message` to this actor once, after the delay `span`. The timer is cancelled if the actor exits first.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// # use odeon::prelude::*;
+    /// # #[message] pub struct Activity;
+    /// # #[message] pub struct Close;
+    /// # #[derive(Default)] pub struct Session { timer: Option<odeon::Timer> }
+    /// #[actor("web.session")]
+    /// impl Session {
+    ///     fn activity(&mut self, _: Activity, ctx: &mut Context<Self>) {
+    ///         if let Some(timer) = self.timer.take() {
+    ///             ctx.cancel(timer);
+    ///         }
+    ///         self.timer = Some(ctx.after(Duration::from_secs(60), Close));
+    ///     }
+    ///
+    ///     fn close(&mut self, _: Close, ctx: &mut Context<Self>) {
+    ///         ctx.stop();
+    ///     }
+    /// }
+    /// ```
     pub fn after<M: Message>(&mut self, span: Duration, message: M) -> Timer
     where
         A: Handler<M>,
@@ -245,6 +335,26 @@ impl<A: Actor> Context<A> {
     ///
     /// To answer a slow request, put the `ReplyTo` from [`Self::reply_later`] into that message. The future is dropped if the actor exits,
     /// so use [`Self::run_task`] for work that has to survive a crash.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// # use odeon::prelude::*;
+    /// # #[message] pub struct Refresh;
+    /// # #[message] pub struct Fetched { cents: u64 }
+    /// # #[derive(Default)] pub struct Price { cents: u64 }
+    /// # async fn fetch_price() -> u64 { 100 }
+    /// #[actor("shop.price")]
+    /// impl Price {
+    ///     fn refresh(&mut self, _: Refresh, ctx: &mut Context<Self>) {
+    ///         ctx.pipe(async { Fetched { cents: fetch_price().await } });
+    ///     }
+    ///
+    ///     fn fetched(&mut self, fetched: Fetched) {
+    ///         self.cents = fetched.cents;
+    ///     }
+    /// }
+    /// ```
     pub fn pipe<M: Message>(&mut self, future: impl Future<Output = M> + Send + 'static)
     where
         A: Handler<M>,
@@ -272,6 +382,23 @@ impl<A: Actor> Context<A> {
     /// `to.tell(message).await`.
     ///
     /// A durable actor sends the message after the commit of this handler, unless its type has `within`.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// # use odeon::prelude::*;
+    /// # #[message(reply = u64)] pub struct Visits { page: String }
+    /// # #[derive(Default)] pub struct Page;
+    /// # #[actor("web.page")] impl Page { fn visits(&mut self, _: Visits) -> u64 { 0 } }
+    /// # #[derive(Default)] pub struct Site;
+    /// #[actor("web.site")]
+    /// impl Site {
+    ///     fn visits(&mut self, visits: Visits, ctx: &mut Context<Self>) -> Forwarded {
+    ///         let page = ctx.named::<Page>(&visits.page);
+    ///         ctx.forward(&page, visits)
+    ///     }
+    /// }
+    /// ```
     pub fn forward<B, M>(&mut self, to: &ActorRef<B>, message: M) -> Forwarded
     where
         B: Handler<M>,
@@ -287,6 +414,29 @@ impl<A: Actor> Context<A> {
     /// therefore checks that `R` is the message's reply type.
     ///
     /// To reply at once in another branch of the handler, return [`Reply::now`]. The caller's timeout still applies.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// # use odeon::prelude::*;
+    /// # #[message(reply = String)] pub struct Wait;
+    /// # #[message] pub struct Announce { text: String }
+    /// # #[derive(Default)] pub struct Board { waiting: Vec<ReplyTo<String>> }
+    /// #[actor("news.board")]
+    /// impl Board {
+    ///     fn wait(&mut self, _: Wait, ctx: &mut Context<Self>) -> odeon::Reply<String> {
+    ///         let (reply_to, later) = ctx.reply_later();
+    ///         self.waiting.push(reply_to);
+    ///         later
+    ///     }
+    ///
+    ///     fn announce(&mut self, announce: Announce) {
+    ///         for reply_to in self.waiting.drain(..) {
+    ///             reply_to.send(announce.text.clone());
+    ///         }
+    ///     }
+    /// }
+    /// ```
     pub fn reply_later<R>(&mut self) -> (ReplyTo<R>, Reply<R>)
     where
         R: serde::Serialize + Send + 'static,
@@ -324,6 +474,24 @@ impl<A: Actor> Context<A> {
     ///
     /// Returns `Error::Other` if the actor type is not durable, or if the actor has no global name. If the state cannot be persisted,
     /// returns the cause, for example `Error::NoQuorum`.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// # use odeon::prelude::*;
+    /// # #[message] pub struct Print;
+    /// # #[data] #[derive(Default)] pub struct Invoices { last_number: u64 }
+    /// #[actor("shop.invoices", durable)]
+    /// impl Invoices {
+    ///     async fn print(&mut self, _: Print, ctx: &mut Context<Self>) -> odeon::Result {
+    ///         self.last_number += 1;
+    ///         // Once this returns, no crash can cause the number to be used again.
+    ///         ctx.save(self).await?;
+    ///         println!("invoice {}", self.last_number);
+    ///         Ok(())
+    ///     }
+    /// }
+    /// ```
     pub fn save(&self, actor: &A) -> impl Future<Output = Result> + Send + use<A> {
         untyped::save(&self.cell.shared_any(), actor, SavePoint::MidHandler)
     }

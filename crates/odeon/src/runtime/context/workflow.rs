@@ -54,6 +54,26 @@ impl<A: Actor> Context<A> {
     ///
     /// Due times are in UTC. An actor's reminders and tasks can take 1 MiB together, and a handler that exceeds this fails with `Error::TooBig`.
     ///
+    /// # Examples
+    ///
+    /// ```
+    /// # use odeon::prelude::*;
+    /// # #[message] pub struct Reserve;
+    /// # #[message] pub struct Expire;
+    /// # #[data] #[derive(Default)] pub struct Seat { is_reserved: bool }
+    /// #[actor("shop.seat", durable)]
+    /// impl Seat {
+    ///     fn reserve(&mut self, _: Reserve, ctx: &mut Context<Self>) {
+    ///         self.is_reserved = true;
+    ///         ctx.remind("expiry", Duration::from_secs(600), Expire);
+    ///     }
+    ///
+    ///     fn expire(&mut self, _: Expire) {
+    ///         self.is_reserved = false;
+    ///     }
+    /// }
+    /// ```
+    ///
     /// # When a reminder fires
     ///
     /// A reminder fires only after the save that sets it is committed. If it is due sooner, the actor is saved at once, and its later messages wait
@@ -181,6 +201,27 @@ impl<A: Actor> Context<A> {
     /// If the receiver's handler returns an error, or if the receiver does not exist or cannot read the message, this actor's `returned` hook
     /// is called once, so that it can compensate. Without that hook, the delivery stays as a problem until an operator retries or discards it.
     ///
+    /// # Examples
+    ///
+    /// ```
+    /// # use odeon::prelude::*;
+    /// # #[message] pub struct Transfer { to: String, cents: i64 }
+    /// # #[message] pub struct Deposit { cents: i64 }
+    /// # #[data] #[derive(Default)] pub struct Account { cents: i64 }
+    /// #[actor("bank.account", durable)]
+    /// impl Account {
+    ///     fn transfer(&mut self, transfer: Transfer, ctx: &mut Context<Self>) {
+    ///         self.cents -= transfer.cents;
+    ///         let receiver = ctx.named::<Self>(&transfer.to);
+    ///         ctx.deliver(&receiver, Deposit { cents: transfer.cents });
+    ///     }
+    ///
+    ///     fn deposit(&mut self, deposit: Deposit) {
+    ///         self.cents += deposit.cents;
+    ///     }
+    /// }
+    /// ```
+    ///
     /// # Failures
     ///
     /// | event | result |
@@ -276,6 +317,36 @@ impl<A: Actor> Context<A> {
     /// # Panics
     ///
     /// Panics if the actor has no global name, and if the input cannot be serialized.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// # use odeon::prelude::*;
+    /// # #[message] pub struct Pay { cents: u64 }
+    /// # #[message] pub struct Charge { cents: u64 }
+    /// # #[message] pub struct Charged;
+    /// # #[data] #[derive(Default)] pub struct Order { is_paid: bool }
+    /// # async fn charge_card(_key: &str, _cents: u64) -> odeon::Result { Ok(()) }
+    /// #[actor("shop.order", durable)]
+    /// impl Order {
+    ///     fn pay(&mut self, pay: Pay, ctx: &mut Context<Self>) {
+    ///         if !self.is_paid {
+    ///             ctx.run_task("charge", Charge { cents: pay.cents });
+    ///         }
+    ///     }
+    ///
+    ///     #[task]
+    ///     async fn charge(charge: Charge, task: odeon::Task) -> odeon::Result<Charged> {
+    ///         // The id is the same in every attempt, so it can be an idempotency key.
+    ///         charge_card(task.id(), charge.cents).await?;
+    ///         Ok(Charged)
+    ///     }
+    ///
+    ///     fn charged(&mut self, _: Charged) {
+    ///         self.is_paid = true;
+    ///     }
+    /// }
+    /// ```
     pub fn run_task<M: Message>(&mut self, key: impl AsRef<str>, input: M) -> bool
     where
         A: TaskHandler<M>,

@@ -37,6 +37,23 @@ impl System {
     /// # Errors
     ///
     /// Returns `Error::ActorStopped` if the system is stopping.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// # use odeon::prelude::*;
+    /// # #[message] pub struct Said { text: String }
+    /// # #[message] pub struct Join { member: Recipient<Said> }
+    /// # #[derive(Default)] pub struct Room;
+    /// # #[actor("chat.room")] impl Room { fn join(&mut self, _: Join) {} }
+    /// # async fn example(system: System) -> odeon::Result {
+    /// let (recipient, mut inbox) = system.inbox::<Said>()?;
+    /// system.named::<Room>("lobby").tell(Join { member: recipient }).await?;
+    /// while let Some(said) = inbox.next().await {
+    ///     println!("{}", said.text);
+    /// }
+    /// # Ok(()) }
+    /// ```
     pub fn inbox<M: Message<Reply = ()>>(&self) -> Result<(Recipient<M>, Inbox<M>)> {
         let (sender, receiver) = mpsc::channel(INBOX_MESSAGES);
         let actor = runtime_actor::start(&self.inner, InboxActor { sender })?;

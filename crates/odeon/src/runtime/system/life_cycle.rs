@@ -52,6 +52,19 @@ impl System {
     /// `odeon delete NAME --force` discards the deliveries instead. A receiver that has handled a discarded delivery keeps its receipt, so that
     /// receiver can then only be deleted with `--force` too.
     ///
+    /// # Examples
+    ///
+    /// ```
+    /// # use odeon::prelude::*;
+    /// # #[message(reply = u64)] pub struct Count;
+    /// # #[derive(Default)] pub struct Counter { count: u64 }
+    /// # #[actor("web.counter")] impl Counter { fn count(&mut self, _: Count) -> u64 { self.count } }
+    /// # async fn example(system: System) -> odeon::Result {
+    /// let visits = system.existing::<Counter>("visits");
+    /// system.delete(&visits).await?;
+    /// # Ok(()) }
+    /// ```
+    ///
     /// # Cancelled deletions
     ///
     /// A delivery that is returned to the actor cancels its deletion. An actor without a `returned` hook stays for as long as it has a rejected

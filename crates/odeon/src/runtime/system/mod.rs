@@ -83,6 +83,15 @@ impl System {
     /// Fails if the folder cannot be used, another program is using it, or this system already has a folder. Also fails if a
     /// registered type seems to rename a stored field without `was`, unless `ODEON_ALLOW_DATA_LOSS=1` is set.
     /// Returns `Error::Unsupported` if the system is connected to an agent, because the agent stores the states.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// # use odeon::prelude::*;
+    /// # fn example() -> odeon::Result {
+    /// let system = System::local().keep_states_in("states")?;
+    /// # Ok(()) }
+    /// ```
     pub fn keep_states_in(self, folder: impl AsRef<Path>) -> Result<Self> {
         self.inner.backend().keep_states_in(folder.as_ref())?;
         Ok(self)
@@ -120,6 +129,19 @@ impl System {
     /// Returns a reference to the actor of type `A` with the given key. Its global name is `<type>/<key>`.
     ///
     /// This method only builds the reference, so it cannot fail. The first message starts the actor if it is not running.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// # use odeon::prelude::*;
+    /// # #[message(reply = u64)] pub struct Count;
+    /// # #[derive(Default)] pub struct Counter { count: u64 }
+    /// # #[actor("web.counter")] impl Counter { fn count(&mut self, _: Count) -> u64 { self.count } }
+    /// # async fn example(system: System) -> odeon::Result {
+    /// let visits = system.named::<Counter>("visits");
+    /// println!("{} visits", visits.ask(Count).await?);
+    /// # Ok(()) }
+    /// ```
     #[must_use]
     pub fn named<A: Actor>(&self, key: impl AsRef<str>) -> ActorRef<A> {
         self.inner.know(ActorType::of::<A>());
@@ -132,6 +154,20 @@ impl System {
     /// # Errors
     ///
     /// Returns an error if the lookup cannot be completed, for example `Error::Unreachable` if the connection to the agent is lost.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// # use odeon::prelude::*;
+    /// # #[message(reply = u64)] pub struct Count;
+    /// # #[derive(Default)] pub struct Counter { count: u64 }
+    /// # #[actor("web.counter")] impl Counter { fn count(&mut self, _: Count) -> u64 { self.count } }
+    /// # async fn example(system: System) -> odeon::Result {
+    /// if let Some(visits) = system.find::<Counter>("visits").await? {
+    ///     println!("{} visits", visits.ask(Count).await?);
+    /// }
+    /// # Ok(()) }
+    /// ```
     pub async fn find<A: Actor>(&self, key: impl AsRef<str>) -> Result<Option<ActorRef<A>>> {
         self.find_name(&format!("{}/{}", A::TYPE, key.as_ref())).await
     }
@@ -174,6 +210,19 @@ impl System {
     }
 
     /// Returns a builder that creates an actor when it is awaited. Use the builder's methods to set a name, placement or other options.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// # use odeon::prelude::*;
+    /// # #[message(reply = u64)] pub struct Count;
+    /// # #[derive(Default)] pub struct Counter { count: u64 }
+    /// # #[actor("web.counter")] impl Counter { fn count(&mut self, _: Count) -> u64 { self.count } }
+    /// # async fn example(system: System) -> odeon::Result {
+    /// let anonymous = system.create::<Counter>(()).await?;
+    /// let elsewhere = system.create::<Counter>(()).on("host-2").await?;
+    /// # Ok(()) }
+    /// ```
     pub fn create<A: Actor>(&self, args: A::Args) -> Creation<A> {
         Creation::new(self.inner.clone(), ActorType::of::<A>(), None, args)
     }

@@ -78,6 +78,21 @@ pub struct Topic<M> {
 
 impl System {
     /// Returns the topic with this name, such as `room/42`. Topics need not be created, and an unused one costs nothing.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// # use odeon::prelude::*;
+    /// # #[message] pub struct Changed { cents: u64 }
+    /// # async fn example(system: System) -> odeon::Result {
+    /// let prices = system.topic::<Changed>("prices");
+    /// let mut subscription = prices.subscribe().await?;
+    /// prices.publish(Changed { cents: 250 })?;
+    /// if let Some(Ok(changed)) = subscription.next().await {
+    ///     println!("{} cents", changed.cents);
+    /// }
+    /// # Ok(()) }
+    /// ```
     #[must_use]
     pub fn topic<M: Message>(&self, name: impl AsRef<str>) -> Topic<M> {
         Topic { system: self.inner.clone(), name: name.as_ref().into(), message: PhantomData }
@@ -148,6 +163,25 @@ impl<A: Actor> Context<A> {
     /// # Errors
     ///
     /// Fails in the same cases as [`Topic::subscribe`].
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// # use odeon::prelude::*;
+    /// # #[message] pub struct Changed { cents: u64 }
+    /// # #[derive(Default)] pub struct Ticker { cents: u64 }
+    /// #[actor("shop.ticker")]
+    /// impl Ticker {
+    ///     async fn started(&mut self, ctx: &mut Context<Self>) -> odeon::Result {
+    ///         let prices = ctx.topic::<Changed>("prices");
+    ///         ctx.subscribe(&prices).await
+    ///     }
+    ///
+    ///     fn changed(&mut self, changed: Changed) {
+    ///         self.cents = changed.cents;
+    ///     }
+    /// }
+    /// ```
     pub async fn subscribe<M: Message>(&mut self, topic: &Topic<M>) -> Result
     where
         A: Handler<M>,

@@ -84,6 +84,25 @@ impl<A: Actor> Context<A> {
     /// - A restart in place after a panic keeps the target's address, so it is not an exit. A deactivation is not an exit either.
     /// - Watches are not saved and do not move with this actor. A durable actor sets them again in `started`.
     ///
+    /// # Examples
+    ///
+    /// ```
+    /// # use odeon::prelude::*;
+    /// # #[message] pub struct Join { member: odeon::Address }
+    /// # #[derive(Default)] pub struct Room { members: Vec<odeon::Address> }
+    /// #[actor("chat.room")]
+    /// impl Room {
+    ///     fn join(&mut self, join: Join, ctx: &mut Context<Self>) {
+    ///         ctx.watch(join.member.clone());
+    ///         self.members.push(join.member);
+    ///     }
+    ///
+    ///     fn left(&mut self, terminated: odeon::Terminated) {
+    ///         self.members.retain(|member| *member != terminated.actor);
+    ///     }
+    /// }
+    /// ```
+    ///
     /// # Unreachable hosts
     ///
     /// A host that does not respond may be dead, or only cut off. This actor therefore receives [`Unreachable`] within a few seconds, and
