@@ -198,7 +198,7 @@ impl AgentClient {
         wait: Duration,
     ) -> Result<JsonAnswer, CommandFailure> {
         Ok(match key {
-            Some(key) => JsonAnswer::Value(self.admin.ask_json_with_key((target, key), message, fields, wait).await?),
+            Some(key) => JsonAnswer::Value(self.admin.ask_json_with_key(target, key, message, fields, wait).await?),
             None => self.admin.ask_json_or_stream(target, message, fields, wait).await?,
         })
     }

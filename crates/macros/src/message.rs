@@ -32,7 +32,10 @@ impl MessageOptions {
                 "reply" | "stream" if options.reply.is_some() && (options.is_stream || word == "stream") => {
                     return Err(meta.error("a message has either one `reply` or one `stream`"));
                 }
-                "reply" | "stream" => (options.reply, options.is_stream) = (Some(value(&meta)?), word == "stream"),
+                "reply" | "stream" => {
+                    options.reply = Some(value(&meta)?);
+                    options.is_stream = word == "stream";
+                }
                 "name" => options.name = Some(value(&meta)?),
                 "was" => options.was.extend(values(&meta)?),
                 "idempotent" => options.idempotent = true,

@@ -144,7 +144,7 @@ impl Context {
         kind: &MessageType,
         message: &Bound<'_, PyAny>,
     ) -> PyResult<()> {
-        self.actor.get()?.remind_cron(key, (expression, zone), kind.encode(message)?).map_err(|error| match error {
+        self.actor.get()?.remind_cron(key, expression, zone, kind.encode(message)?).map_err(|error| match error {
             odeon::Error::Other(invalid) => PyValueError::new_err(invalid.to_string()),
             other => exception(other),
         })

@@ -82,8 +82,8 @@ impl TableType {
     }
 
     fn entries(&self, py: Python<'_>, rows: &[RawRow]) -> PyResult<Py<PyAny>> {
-        let entries = rows.iter().map(|row| {
-            let (key, value) = self.ty.entry(row).map_err(exception)?;
+        let entries = rows.iter().map(|(key, row)| {
+            let (key, value) = self.ty.entry(key, row).map_err(exception)?;
             Ok((self.key.decode(py, &key, None)?, self.decode(py, &value)?))
         });
         entries.collect::<PyResult<Vec<_>>>()?.into_py_any(py)

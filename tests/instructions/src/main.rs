@@ -56,7 +56,7 @@ impl Asker {
 
 fn process(block: u64, tokio: &tokio::runtime::Runtime) -> SimulatedWorker {
     let worker = Worker::new().register::<Echo>().register::<Asker>();
-    SimulatedWorker::new((NodeId(1), Boot(1)), (block, block + 1), &worker, tokio.handle().clone())
+    SimulatedWorker::new(NodeId(1), Boot(1), block, block + 1, &worker, tokio.handle().clone())
 }
 
 /// Creates an actor in the process. The creation waits only for the actor's first turn.

@@ -141,7 +141,7 @@ async fn ask(hosts: &[Host], first_host: usize, Request { name, message, fields,
             continue;
         };
         let outcome = match &repeat {
-            Repeat::WithKey(key) => admin.ask_json_with_key((&target, key), message, &fields, wait).await,
+            Repeat::WithKey(key) => admin.ask_json_with_key(&target, key, message, &fields, wait).await,
             Repeat::IfNotRun | Repeat::Always => admin.ask_json(&target, message, &fields, wait).await,
         };
         let failure = match outcome {

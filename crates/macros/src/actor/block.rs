@@ -254,7 +254,7 @@ fn read_start(signature: &Signature, errors: &mut Errors) -> Option<StartFunctio
             return None;
         }
     };
-    if let (Some(Type::Reference(reference)), _) = (&args, ctx) {
+    if let Some(Type::Reference(reference)) = &args {
         errors.at(
             reference,
             format!("the argument cannot be a reference, because it may be sent to another host. {form}"),

@@ -172,7 +172,8 @@ impl Admin {
     /// Also fails with [`Reason::Unsupported`] if the actor is not durable, or if the key was used for another message.
     pub async fn ask_json_with_key(
         &self,
-        (target, key): (&Address, &str),
+        target: &Address,
+        key: &str,
         message: &str,
         json: &str,
         wait: Duration,

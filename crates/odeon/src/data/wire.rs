@@ -188,7 +188,7 @@ pub(crate) fn read_json<T: Schema>(bytes: &[u8], rule: UnknownFields) -> Result<
     caught_cold(&mut || {
         let (value, unknown) = crate::data::json::decode_noting_unknown(bytes).map_err(|error| unreadable(&error))?;
         let judge = |field: String| {
-            crate::data::json::judge_unknown(rule, (type_name::<T>(), &field), bytes, &ShapeWriter::written::<T>)
+            crate::data::json::judge_unknown(rule, type_name::<T>(), &field, bytes, &ShapeWriter::written::<T>)
         };
         unknown.map_or(Ok(()), judge).map(|()| value).map_err(|why| unreadable(&why))
     })

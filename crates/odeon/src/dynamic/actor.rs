@@ -264,8 +264,8 @@ impl Handler<DynamicMessage> for DynamicActor {
         let outcome = match self.run(Event::Message(message), Some(kind)).await {
             Ok((reply, None)) => Outcome::Reply(Value::Typed(kind.reply, reply)),
             Ok((_, Some(Handover::Forward(to, message)))) => {
-                let paths = message.kind.paths();
-                untyped::forward(ctx.cell().head(), &to.0, message, paths);
+                let (tell, ask) = message.kind.paths();
+                untyped::forward(ctx.cell().head(), &to.0, message, tell, ask);
                 Outcome::Forwarded
             }
             Ok((_, Some(Handover::Defer(deferred)))) => {

@@ -280,8 +280,9 @@ impl ActorContext {
         self.saves("remind").map(|saves| workflow::stage(saves, change))
     }
 
-    pub fn remind_cron(&self, key: &str, schedule: (&str, &str), message: DynamicMessage) -> Result {
-        let change = Change::cron(key, schedule, self.own(message)?.into_sent(), self.head().system.clock.now())?;
+    pub fn remind_cron(&self, key: &str, expression: &str, zone: &str, message: DynamicMessage) -> Result {
+        let change =
+            Change::cron(key, expression, zone, self.own(message)?.into_sent(), self.head().system.clock.now())?;
         self.saves("remind_cron").map(|saves| workflow::stage(saves, change))
     }
 

@@ -62,7 +62,7 @@ impl Reference {
             }
             AskOptions { timeout, idempotency_key, .. } => {
                 let copy = |bytes: &[u8]| Ok(DynamicMessage::new(kind, bytes.to_vec()));
-                Box::pin(retry::repeat(&self.0, (path, message.into_sent()), copy, timeout, idempotency_key)).await
+                Box::pin(retry::repeat(&self.0, path, message.into_sent(), copy, timeout, idempotency_key)).await
             }
         };
         // `Unsupported` would tell the caller that the handler has not run.

@@ -39,7 +39,7 @@ impl TableType {
     }
 
     /// Returns the key and the value of a row from a range.
-    pub fn entry(&self, (key, row): &(Key, Row)) -> Result<(Vec<u8>, Vec<u8>)> {
+    pub fn entry(&self, key: &Key, row: &Row) -> Result<(Vec<u8>, Vec<u8>)> {
         Ok((self.format.value_of(key)?, self.value(key, row)?))
     }
 

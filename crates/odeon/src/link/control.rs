@@ -322,7 +322,7 @@ impl Link {
             drop(names);
             for fence in &fences {
                 if planted::is(Fault::NoFence) {
-                    self.settle(fence.numbers.flow, (fence.numbers.sequence, 1), SentEnd::Settled);
+                    self.settle(fence.numbers.flow, fence.numbers.sequence, 1, SentEnd::Settled);
                 } else {
                     self.send_fence(fence);
                 }
@@ -346,18 +346,12 @@ impl Link {
             ask.slot.fail(Error::from_wire(Reason::WorkerLost, text.as_str(), true));
         }
         if let (Some(system), 1..) = (self.system(), count) {
-            self.count_lost(&system, key.from, (to, count), text);
+            self.count_lost(&system, key.from, to, count, text);
         }
     }
 
     /// Notifies a sender that `count` of its messages are lost.
-    pub(super) fn count_lost(
-        &self,
-        system: &Arc<SystemInner>,
-        sender: Serial,
-        (to, count): (Address, u32),
-        text: String,
-    ) {
+    pub(super) fn count_lost(&self, system: &Arc<SystemInner>, sender: Serial, to: Address, count: u32, text: String) {
         let body = ReturnedBody::Lost { count };
         let lost = Returned { body, reason: Reason::WorkerLost, text, to, may_have_run: true };
         let sender = MessageOrigin::of(system.sender(sender), false);

@@ -78,7 +78,7 @@ impl Link {
             self.counting.change.notified().await;
             sleep(pause).await;
             for ask in self.asks.take_abandoned(clock::coarse()) {
-                self.settle(ask.flow, (ask.sequence, 1), SentEnd::Unsettled);
+                self.settle(ask.flow, ask.sequence, 1, SentEnd::Unsettled);
             }
             let began = Instant::now();
             self.counting.has_changed.store(false, Ordering::Relaxed);

@@ -17,7 +17,7 @@ use crate::{
             deadlocks::{DeadlockQuery, QUERY_ENTRY},
             envelope::{RemoteFlow, RemoteOrigin},
             handler_names::find_external,
-            reply::{AnySlot, AskFacts, ReplyHandle},
+            reply::{AnySlot, AskFacts, RemoteAsker, ReplyHandle},
             saves,
             types::BUILTIN,
             workflow::{Builtin, answer_needless_wake},
@@ -86,7 +86,7 @@ impl Link {
             Kind::Settled => {
                 self.shard_of_flow(header.flow).lock().widen(header.flow);
                 let count = u32::try_from(header.correlation).unwrap_or(u32::MAX);
-                self.settle(header.flow, (header.sequence, count), SentEnd::Settled);
+                self.settle(header.flow, header.sequence, count, SentEnd::Settled);
             }
             Kind::Publish => system.topics.receive(frame, self.shapes.written_as(header, 0)),
             Kind::Signal => self.signal(frame),
@@ -102,7 +102,7 @@ impl Link {
     fn answered(&self, system: &Arc<SystemInner>, header: &Header, end: SentEnd, answer: impl FnOnce(&dyn AnySlot)) {
         if let Some(ask) = self.asks.take(header.correlation) {
             answer(&*ask.slot);
-            self.settle(ask.flow, (ask.sequence, 1), end);
+            self.settle(ask.flow, ask.sequence, 1, end);
         } else if let Some(slot) = system.replies.take(header.correlation) {
             answer(&*slot);
         }
@@ -113,7 +113,7 @@ impl Link {
     fn on_lost_report(&self, system: &Arc<SystemInner>, frame: &Frame) {
         let header = &frame.header;
         let count = u32::try_from(header.correlation).unwrap_or(0).min(Ring::BITS);
-        let ended = self.settle(header.flow, (header.sequence, count), SentEnd::Unsettled);
+        let ended = self.settle(header.flow, header.sequence, count, SentEnd::Unsettled);
         if ended == 0 {
             return;
         }
@@ -125,7 +125,7 @@ impl Link {
         asks.into_iter().for_each(|ask| ask.slot.fail(Error::from_wire(Reason::WorkerLost, text.as_str(), true)));
         if count > 0 {
             let troupe = frame.troupe().unwrap_or(header.from);
-            self.count_lost(system, header.to.serial, (Address::Troupe(troupe), count), text);
+            self.count_lost(system, header.to.serial, Address::Troupe(troupe), count, text);
         }
     }
 
@@ -140,7 +140,7 @@ impl Link {
             true => SentEnd::Spared,
             false => SentEnd::Returned { reason, doubtful },
         };
-        let fresh = self.settle(header.flow, (header.sequence, 1), end) > 0;
+        let fresh = self.settle(header.flow, header.sequence, 1, end) > 0;
         if header.has(flags::FENCE) {
             return;
         }
@@ -329,7 +329,8 @@ impl Arrival<'_> {
         let (to, correlation) = forwarded.unwrap_or((header.from, header.correlation));
         let is_reported = header.flow != 0 && forwarded.is_none();
         self.link.receiving.asked(self.flow, (to, correlation), is_reported.then_some(header.sequence));
-        Ok(entry.remote_reply(facts, (to, correlation, codec_of(header)), self.system.clone()))
+        let asker = RemoteAsker { to, correlation, codec: codec_of(header) };
+        Ok(entry.remote_reply(facts, asker, self.system.clone()))
     }
 }
 

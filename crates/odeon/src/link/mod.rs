@@ -277,11 +277,11 @@ impl Link {
     /// Records the outcome of `count` messages of a flow, starting at sequence number `first`.
     ///
     /// Returns how many of them were still outstanding. Messages that belong to no flow (flow 0) always count as outstanding.
-    fn settle(&self, flow: u32, (first, count): (u32, u32), end: SentEnd) -> u32 {
+    fn settle(&self, flow: u32, first: u32, count: u32, end: SentEnd) -> u32 {
         if flow == 0 {
             return count;
         }
-        let News { ended, woken, lost, fence } = self.shard_of_flow(flow).lock().end(flow, (first, count), end);
+        let News { ended, woken, lost, fence } = self.shard_of_flow(flow).lock().end(flow, first, count, end);
         woken.into_iter().for_each(Waker::wake);
         fence.into_iter().for_each(|fence| self.send_fence(&fence));
         if let Some((key, numbers)) = lost {

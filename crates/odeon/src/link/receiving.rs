@@ -11,7 +11,7 @@ use super::{
 use crate::runtime::{
     core::{
         envelope::{RemoteFlow, Settle},
-        reply::{ReplyHandle, ReplyRoute},
+        reply::{RemoteAsker, ReplyHandle, ReplyRoute},
         spin::SpinLock,
     },
     supervision::{Returned, ReturnedBody},
@@ -344,11 +344,11 @@ impl Settle for Incoming {
             ReturnedBody::Wire { .. } | ReturnedBody::Consumed { .. } | ReturnedBody::Lost { .. } => None,
         };
         let asked = match slot.as_ref().map(|slot| slot.route()) {
-            Some(ReplyRoute::Remote(to, correlation, codec)) => Some((to, correlation, codec)),
+            Some(ReplyRoute::Remote(asker)) => Some(asker),
             Some(ReplyRoute::Local | ReplyRoute::Relayed(_)) | None => None,
         };
         // Return an ask in its asker's codec, because another instance of the name may still reply to it.
-        let codec = asked.map_or(Codec::Postcard, |(_, _, codec)| codec);
+        let codec = asked.map_or(Codec::Postcard, |asker| asker.codec);
         let (type_id, fingerprint, codec, body) = written(&returned.body, codec);
         // The serialized message can exceed the limit if it arrived as JSON, which is sometimes shorter.
         let (codec, body) = if body.len() > BODY_BYTES_MAX { (Codec::Raw, Vec::new()) } else { (codec, body) };
@@ -368,7 +368,7 @@ impl Settle for Incoming {
             bits |= flags::TROUPE;
         }
         let mut number = 0;
-        if let Some((to, correlation, _)) = asked {
+        if let Some(RemoteAsker { to, correlation, .. }) = asked {
             number = correlation;
             link.receiving.forget_ask(to, correlation);
             if to != self.sender {

@@ -112,8 +112,8 @@ impl Link {
             if let Err(error) = self.check() {
                 return SendOutcome::Refused(error, envelope);
             }
-            let (target, now, starts) = match self.way(system, (envelope.origin.local(), to), (force, left_over), waker)
-            {
+            let way = self.way(system, envelope.origin.local(), to, force, left_over, waker);
+            let (target, now, starts) = match way {
                 SendWay::Out { target, now, starts } => (target, now, starts),
                 SendWay::Wait => return SendOutcome::Full(envelope),
                 SendWay::Here(serial) => return deliver_here(system, serial, to, envelope),
@@ -180,8 +180,10 @@ impl Link {
     fn way(
         &self,
         system: &Arc<SystemInner>,
-        (from, to): (Option<Serial>, &Address),
-        (force, left_over): (bool, bool),
+        from: Option<Serial>,
+        to: &Address,
+        force: bool,
+        left_over: bool,
         waker: Option<&Waker>,
     ) -> SendWay {
         match to {
@@ -281,7 +283,7 @@ impl Link {
 
     #[inline(never)]
     fn undo(&self, numbers: FlowNumbers) {
-        self.settle(numbers.flow, (numbers.sequence, 1), SentEnd::Undone);
+        self.settle(numbers.flow, numbers.sequence, 1, SentEnd::Undone);
         self.counting.changed();
     }
 
@@ -329,7 +331,7 @@ impl Link {
         let slot = if envelope.table().is_ask { envelope.slot() } else { None };
         // A forwarded ask keeps its asker's codec, so that the reply uses that codec too.
         let (forwarded, codec) = match slot.as_ref().map(|slot| slot.route()) {
-            Some(ReplyRoute::Remote(to, correlation, codec)) => (Some((to, correlation)), codec),
+            Some(ReplyRoute::Remote(asker)) => (Some((asker.to, asker.correlation)), asker.codec),
             Some(ReplyRoute::Relayed(codec)) => (None, codec),
             Some(ReplyRoute::Local) | None => (None, Codec::Postcard),
         };

@@ -236,7 +236,7 @@ impl Messaging for LocalSystem {
     fn send(&self, message: OutgoingMessage<'_>, waker: Option<&Waker>) -> SendOutcome {
         let OutgoingMessage { system, to, envelope, force } = message;
         match to {
-            Address::Named { name, starts, .. } => self.names.send(system, (name, *starts), (envelope, force), waker),
+            Address::Named { name, starts, .. } => self.names.send(system, name, *starts, envelope, force, waker),
             Address::Troupe(place) => {
                 let found = self.troupes.lock().get(&place.serial).cloned().filter(|_| system.is_mine(*place));
                 match found {
@@ -403,7 +403,7 @@ impl Names for LocalSystem {
 
     fn ended(&self, cell: &Arc<dyn AnyCell>, cause: &ExitCause, failure: Option<&Error>, told_to_stop: bool) -> bool {
         let Some(identity) = &cell.head().identity else { return true };
-        let is_final = self.names.ended(&identity.name.clone(), cell, (cause, told_to_stop), failure);
+        let is_final = self.names.ended(&identity.name.clone(), cell, cause, told_to_stop, failure);
         if cell.head().saves.is_some() {
             self.resume_tasks(&cell.head().system, &identity.name, failure.is_some());
         }

@@ -254,11 +254,12 @@ impl LocalNames {
     pub(super) fn send(
         &self,
         system: &Arc<SystemInner>,
-        (name, starts): (&Arc<str>, bool),
-        message: (Envelope, bool),
+        name: &Arc<str>,
+        starts: bool,
+        mut envelope: Envelope,
+        force: bool,
         waker: Option<&Waker>,
     ) -> SendOutcome {
-        let (mut envelope, force) = message;
         loop {
             let mut table = self.table.lock();
             let closed = table.closed;
@@ -337,7 +338,10 @@ impl LocalNames {
             return Err(Error::Unsupported(text));
         }
         match found.state {
-            LocalNameState::Live(_) => (created, start) = (false, false),
+            LocalNameState::Live(_) => {
+                created = false;
+                start = false;
+            }
             LocalNameState::Troupe(ref troupe) => {
                 declaration.policy.troupe.into_iter().for_each(|size| troupe.resize(size));
                 created = false;
@@ -345,7 +349,8 @@ impl LocalNames {
             }
             // The name was either inserted above or started by another caller. `started` shows which.
             LocalNameState::Starting if found.proven || found.wanted || !found.held.is_empty() => {
-                (created, start) = (false, false)
+                created = false;
+                start = false;
             }
             LocalNameState::Starting => found.wanted = true,
             LocalNameState::Stopping(_) => {
@@ -432,7 +437,8 @@ impl LocalNames {
         &self,
         name: &Arc<str>,
         cell: &Arc<dyn AnyCell>,
-        (cause, told_to_stop): (&ExitCause, bool),
+        cause: &ExitCause,
+        told_to_stop: bool,
         failure: Option<&Error>,
     ) -> bool {
         let system = &cell.head().system;

@@ -65,7 +65,7 @@ impl LocalSystem {
         let asker = ReplyHandle::new(SlotOf::<Builtin>::new(facts, false, Waker::noop().clone()));
         let envelope = AskPath::to_any().envelope(Builtin(WorkflowRequest::Wake), asker, MessageOrigin::NOBODY);
         let starts = self.states.has_placeholder(name);
-        let outcome = self.names.send(system, (name, starts), (envelope, true), None);
+        let outcome = self.names.send(system, name, starts, envelope, true, None);
         // An actor without a state was deleted after it became due.
         if let SendOutcome::Refused(error, _) = outcome
             && self.states.contains(name)

@@ -86,14 +86,15 @@ impl<M: Message> Retry<M> {
         };
         drop(message);
         let copy = |bytes: &[u8]| read::<M>(system, &WrittenAs::own(Codec::Postcard), bytes);
-        repeat(&to, (AskPath::to_any(), sent), copy, timeout, key).await
+        repeat(&to, AskPath::to_any(), sent, copy, timeout, key).await
     }
 }
 
 /// Asks until an attempt succeeds or must not be repeated. `copy` makes the message of an attempt from its bytes.
 pub(crate) async fn repeat<M: Message>(
     to: &RawRef,
-    (by, sent): (AskPath<M>, SentMessage),
+    by: AskPath<M>,
+    sent: SentMessage,
     copy: impl Fn(&[u8]) -> Result<M>,
     timeout: Option<Duration>,
     key: Option<Arc<str>>,
@@ -104,7 +105,7 @@ pub(crate) async fn repeat<M: Message>(
         let began = clock::fine();
         let timeout = attempts.remaining(clock::fine());
         let outcome = match &key {
-            Some(key) => ask_keyed::<M>(system, (to, key), sent.clone(), timeout).await,
+            Some(key) => ask_keyed::<M>(system, to, key, sent.clone(), timeout).await,
             None => {
                 let message = copy(&sent.message.value.bytes.0)?;
                 Ask::<(), M>::new(to.clone(), message, by.clone()).timeout(timeout).await
@@ -123,7 +124,8 @@ pub(crate) async fn repeat<M: Message>(
 
 async fn ask_keyed<M: Message>(
     system: &Arc<SystemInner>,
-    (to, key): (&RawRef, &Arc<str>),
+    to: &RawRef,
+    key: &Arc<str>,
     sent: SentMessage,
     timeout: Duration,
 ) -> Result<M::Reply> {

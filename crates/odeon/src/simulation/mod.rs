@@ -42,8 +42,10 @@ impl SimulatedWorker {
     /// The process allocates serials from `block`, and its agent allocates them from `placed`. The `tokio` handle is never used.
     #[must_use]
     pub fn new(
-        (node, boot): (NodeId, Boot),
-        (block, placed): (u64, u64),
+        node: NodeId,
+        boot: Boot,
+        block: u64,
+        placed: u64,
         worker: &Worker,
         tokio: tokio::runtime::Handle,
     ) -> Self {
@@ -68,8 +70,7 @@ impl SimulatedWorker {
         // Use a fixed name and pid, so that a run does not depend on the executable.
         let hello = Hello { name: "simulated".into(), pid: 1, ..worker.hello() };
         let welcome = handshake(socket, Introduction { hello, program: worker.program }, None).await?.welcome;
-        let blocks = (welcome.block, welcome.placed_block);
-        let process = Self::new((welcome.node, welcome.boot), blocks, &worker, tokio);
+        let process = Self::new(welcome.node, welcome.boot, welcome.block, welcome.placed_block, &worker, tokio);
         process.link.say(&ToAgent::Listening);
         Ok(process)
     }

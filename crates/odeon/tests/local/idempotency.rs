@@ -166,7 +166,7 @@ async fn a_repeat_may_switch_between_json_and_rust() {
     let admin = Admin::over(agent.socket()).await.unwrap();
     let sum = system.named::<Sum>("a");
     let address = sum.address();
-    let as_json = async |key, message, json| admin.ask_json_with_key((&address, key), message, json, LONG).await;
+    let as_json = async |key, message, json| admin.ask_json_with_key(&address, key, message, json, LONG).await;
     let as_rust = async |key| {
         let order = Order { items: [("tea".into(), 1), ("jam".into(), 2)].into(), tags: [1, 2].into() };
         sum.ask(order).idempotency_key(key).await.unwrap().totals["sum"]

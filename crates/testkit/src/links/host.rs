@@ -102,7 +102,7 @@ impl LinksHost {
         let blocks = [self.next_block + 1, self.next_block + 2];
         self.next_block += 2;
         let kinds = odeon::Worker::new().register::<Source>().register::<Sink>();
-        let process = SimulatedWorker::new((self.node, self.boot), (blocks[0], blocks[1]), &kinds, tokio.clone());
+        let process = SimulatedWorker::new(self.node, self.boot, blocks[0], blocks[1], &kinds, tokio.clone());
         self.agent.attach(id, &blocks);
         let worker = LinksWorker {
             process,

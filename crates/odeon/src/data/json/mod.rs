@@ -174,7 +174,8 @@ fn parse<'de>(body: &'de [u8], read: &mut ReadValue<'_, 'de>) -> serde_json::Res
 #[cold]
 pub(crate) fn judge_unknown(
     rule: UnknownFields,
-    (type_name, field): (&str, &str),
+    type_name: &str,
+    field: &str,
     json: &[u8],
     shape: &dyn Fn() -> ShapeWriter,
 ) -> Result<(), String> {

@@ -139,7 +139,7 @@ impl ValueType {
     pub fn read_json_as(&self, form: JsonForm, json: &[u8], unknown_fields: UnknownFields) -> Result<Vec<u8>> {
         let unreadable = |why: &dyn Display| self.cannot("be deserialized from JSON", why);
         let (bytes, unknown) = form.apply_to(|| json::decode_seed(&self.ty, json)).map_err(|why| unreadable(&why))?;
-        let judge = |field: String| json::judge_unknown(unknown_fields, (self.name, &field), json, &|| self.shape());
+        let judge = |field: String| json::judge_unknown(unknown_fields, self.name, &field, json, &|| self.shape());
         unknown.map_or(Ok(()), judge).map(|()| bytes).map_err(|why| unreadable(&why))
     }
 

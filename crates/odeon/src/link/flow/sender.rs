@@ -390,7 +390,7 @@ impl<K: Lane> Sending<K> {
     }
 
     /// Records the outcome of `count` messages, starting at sequence number `first`. Messages that already have an outcome are ignored.
-    pub(crate) fn end(&mut self, id: u32, (first, count): (u32, u32), end: SentEnd) -> News<K> {
+    pub(crate) fn end(&mut self, id: u32, first: u32, count: u32, end: SentEnd) -> News<K> {
         let Some(flow) = self.flows.get_mut(&id) else { return News::default() };
         let large = flow.large.len();
         let base = flow.base;

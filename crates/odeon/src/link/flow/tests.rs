@@ -33,11 +33,11 @@ fn go(step: SendStep) -> FlowNumbers {
 
 impl<K: Lane> Sending<K> {
     fn settled(&mut self, id: u32, first: u32, count: u32) -> News<K> {
-        self.end(id, (first, count), SentEnd::Settled)
+        self.end(id, first, count, SentEnd::Settled)
     }
 
     fn returned(&mut self, id: u32, number: u32) -> News<K> {
-        self.end(id, (number, 1), SentEnd::Returned { reason: Reason::Full, doubtful: false })
+        self.end(id, number, 1, SentEnd::Returned { reason: Reason::Full, doubtful: false })
     }
 }
 
@@ -193,7 +193,7 @@ fn an_undone_send_wakes_no_sender() {
     sending.settled(1, 5, 1);
     let numbers = go(sending.send(&1, AGENT));
     assert!(!numbers.within_first && sending.wait(&1, Waker::noop(), 0).is_some());
-    assert!(sending.end(1, (numbers.sequence, 1), SentEnd::Undone).woken.is_empty());
+    assert!(sending.end(1, numbers.sequence, 1, SentEnd::Undone).woken.is_empty());
     assert_eq!(sending.settled(1, 0, 1).woken.len(), 1, "there is more room");
 }
 
@@ -338,7 +338,7 @@ fn a_fence_that_finds_a_troupe_proves_no_loss() {
     (0..2).for_each(|_| _ = go(sending.send(&1, AGENT)));
     assert!(sending.wait(&1, Waker::noop(), 0).is_some());
     let fence = fence_all(&mut sending, &[Via::Agent])[0].numbers.sequence;
-    let news = sending.end(1, (fence, 1), SentEnd::Spared);
+    let news = sending.end(1, fence, 1, SentEnd::Spared);
     assert_eq!((counted(news.lost), news.woken.len(), sending.outstanding()), (None, 1, 2));
     assert_eq!(go(sending.send(&1, AGENT)).sequence, 3, "it takes messages again");
 }
@@ -415,8 +415,8 @@ fn a_message_is_counted_once_under_its_first_outcome() {
     assert_eq!(sending.returned(1, 4).ended, 0, "back twice");
     assert_eq!(sending.settled(1, 4, 1).ended, 0, "settled after it came back");
     let lost = SentEnd::Returned { reason: Reason::Unreachable, doubtful: true };
-    assert_eq!(sending.end(1, (5, 1), lost).ended, 1);
-    assert_eq!(sending.end(1, (6, 1), SentEnd::Undone).ended, 1);
+    assert_eq!(sending.end(1, 5, 1, lost).ended, 1);
+    assert_eq!(sending.end(1, 6, 1, SentEnd::Undone).ended, 1);
     assert_eq!(sending.settled(1, 20, 3).ended, 0, "numbers that were never given");
     assert_eq!(sending.settled(77, 0, 1).ended, 0, "a flow that is not known");
     let counts = sending.counts();

@@ -10,7 +10,8 @@ use std::{
 /// At most this many actors have been woken and have not saved since, so that a million reminders do not start a million actors at once.
 const WOKEN_MAX: usize = 1024;
 /// An actor that does not save after a wake is woken again after as long as it is overdue, within these bounds in milliseconds.
-const RETRY_DELAY: (u64, u64) = (1000, 600_000);
+const RETRY_DELAY_MIN: u64 = 1000;
+const RETRY_DELAY_MAX: u64 = 600_000;
 
 #[derive(Default)]
 pub(super) struct StateIndex {
@@ -86,9 +87,9 @@ impl StateIndex {
         {
             // An actor with active tasks saves nothing while they run, and needs no further wake until it ends.
             if *due != MUST_RUN {
-                *wake = now + now.saturating_sub(*due).clamp(RETRY_DELAY.0, RETRY_DELAY.1);
+                *wake = now + now.saturating_sub(*due).clamp(RETRY_DELAY_MIN, RETRY_DELAY_MAX);
                 self.wakes.insert((*wake, name.clone()));
-                self.woken.insert(name.clone(), now + RETRY_DELAY.0);
+                self.woken.insert(name.clone(), now + RETRY_DELAY_MIN);
             }
             names.push(name);
         }

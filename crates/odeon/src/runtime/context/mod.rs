@@ -404,7 +404,7 @@ impl<A: Actor> Context<A> {
         B: Handler<M>,
         M: Message,
     {
-        untyped::forward(self.cell.head(), to.raw(), message, (TellPath::to::<B>(), AskPath::to::<B>()));
+        untyped::forward(self.cell.head(), to.raw(), message, TellPath::to::<B>(), AskPath::to::<B>());
         Forwarded(())
     }
 

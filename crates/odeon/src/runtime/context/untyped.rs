@@ -35,7 +35,7 @@ pub(crate) fn parent(head: &Head) -> Option<Address> {
 
 /// Only the actor's running handler may call this.
 #[inline]
-pub(crate) fn forward<M: Message>(head: &Head, to: &RawRef, message: M, (tell, ask): (TellPath<M>, AskPath<M>)) {
+pub(crate) fn forward<M: Message>(head: &Head, to: &RawRef, message: M, tell: TellPath<M>, ask: AskPath<M>) {
     let mut handle = current::take_reply(head);
     if let Some(saves) = head.always_saves() {
         handle = saves.hold_reply(handle);

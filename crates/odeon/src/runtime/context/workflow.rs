@@ -102,7 +102,7 @@ impl<A: Actor> Context<A> {
     where
         A: Handler<M>,
     {
-        self.set_reminder(key.as_ref(), (after(self.now_millis(), delay), 0), &message);
+        self.set_reminder(key.as_ref(), after(self.now_millis(), delay), 0, &message);
     }
 
     /// Sets a reminder for a point in time. A time in the past is due at once. See [`Self::remind`].
@@ -115,7 +115,7 @@ impl<A: Actor> Context<A> {
         A: Handler<M>,
     {
         let due = after(0, time.duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default());
-        self.set_reminder(key.as_ref(), (due, 0), &message);
+        self.set_reminder(key.as_ref(), due, 0, &message);
     }
 
     /// Sets a reminder that fires once every `period`, starting one period from now. See [`Self::remind`].
@@ -130,7 +130,7 @@ impl<A: Actor> Context<A> {
         A: Handler<M>,
     {
         assert!(!period.is_zero(), "the period of a reminder must be greater than zero");
-        self.set_reminder(key.as_ref(), (after(self.now_millis(), period), millis(period)), &message);
+        self.set_reminder(key.as_ref(), after(self.now_millis(), period), millis(period), &message);
     }
 
     /// Sets a reminder that follows a cron expression in a time zone, such as `"0 9 * * MON-FRI"` in `"Europe/Berlin"`. It needs the Cargo
@@ -173,7 +173,7 @@ impl<A: Actor> Context<A> {
     where
         A: Handler<M>,
     {
-        let change = Change::cron(key.as_ref(), (expression, zone), stored(&message), self.now_millis())?;
+        let change = Change::cron(key.as_ref(), expression, zone, stored(&message), self.now_millis())?;
         workflow::stage(self.saves_for("a reminder"), change);
         Ok(())
     }
@@ -187,7 +187,7 @@ impl<A: Actor> Context<A> {
         workflow::stage(self.saves_for("a reminder"), Change::Cancel(key.as_ref().into()));
     }
 
-    fn set_reminder<M: Message>(&self, key: &str, (due, period): (UnixMillis, u64), message: &M) {
+    fn set_reminder<M: Message>(&self, key: &str, due: UnixMillis, period: u64, message: &M) {
         let change = Change::Remind { key: key.into(), due, period, cron: None, message: stored(message) };
         workflow::stage(self.saves_for("a reminder"), change);
     }

@@ -95,13 +95,24 @@ pub(crate) fn chain_places(chain: Option<&Chain>) -> impl Iterator<Item = Direct
     std::iter::successors(chain, |link| link.up.as_deref()).filter_map(|link| link.place.some())
 }
 
+/// An asker in another process.
+#[derive(Clone, Copy)]
+pub(crate) struct RemoteAsker {
+    /// Where the reply goes.
+    pub(crate) to: Direct,
+    /// Identifies the ask there.
+    pub(crate) correlation: u64,
+    /// The codec in which the asker reads the reply.
+    pub(crate) codec: Codec,
+}
+
 /// The destination of a slot's reply.
 #[derive(Clone, Copy)]
 pub(crate) enum ReplyRoute {
     /// To an asker in this process.
     Local,
-    /// To an asker in another process, with its correlation id and codec. Any process may send the reply.
-    Remote(Direct, u64, Codec),
+    /// To an asker in another process. Any process may send the reply.
+    Remote(RemoteAsker),
     /// To an asker in another process, by way of this one.
     Relayed(Codec),
 }
@@ -371,13 +382,8 @@ impl<R> RemoteSlot<R>
 where
     R: serde::Serialize + Send + 'static,
 {
-    pub(crate) fn new(
-        facts: AskFacts,
-        destination: (Direct, u64, Codec),
-        fingerprint: u64,
-        system: Arc<SystemInner>,
-    ) -> Arc<Self> {
-        let (to, correlation, codec) = destination;
+    pub(crate) fn new(facts: AskFacts, asker: RemoteAsker, fingerprint: u64, system: Arc<SystemInner>) -> Arc<Self> {
+        let RemoteAsker { to, correlation, codec } = asker;
         let open = AtomicBool::new(true);
         Arc::new(Self { facts, to, correlation, codec, fingerprint, open, system, reply: std::marker::PhantomData })
     }
@@ -441,7 +447,7 @@ where
     }
 
     fn route(&self) -> ReplyRoute {
-        ReplyRoute::Remote(self.to, self.correlation, self.codec)
+        ReplyRoute::Remote(RemoteAsker { to: self.to, correlation: self.correlation, codec: self.codec })
     }
 
     fn note_handed_over(&self) {

@@ -2,7 +2,7 @@
 
 use super::{
     current,
-    reply::{AnySlot, AskFacts, RemoteSlot, ReplyHandle, ReplyRoute},
+    reply::{AnySlot, AskFacts, RemoteAsker, RemoteSlot, ReplyHandle, ReplyRoute},
     saves::{ActorSaves, LazyDeferral},
 };
 use crate::{
@@ -151,12 +151,14 @@ pub(crate) fn write(system: &SystemInner, slot: Option<&Arc<dyn AnySlot>>) -> Re
         return ReplyWire { to: Direct::NONE, correlation: 0, json: false, remaining_ms: 0 };
     };
     let remaining_ms = slot.facts().remaining_ms();
-    let (to, correlation, codec) = match slot.route() {
-        ReplyRoute::Remote(to, correlation, codec) => (to, correlation, codec),
-        ReplyRoute::Relayed(codec) => (system.me(), system.replies.keep(slot.clone()), codec),
+    let RemoteAsker { to, correlation, codec } = match slot.route() {
+        ReplyRoute::Remote(asker) => asker,
+        ReplyRoute::Relayed(codec) => {
+            RemoteAsker { to: system.me(), correlation: system.replies.keep(slot.clone()), codec }
+        }
         ReplyRoute::Local => {
-            let asker = slot.facts().asker.some();
-            (asker.unwrap_or_else(|| system.me()), system.replies.keep(slot.clone()), Codec::Postcard)
+            let to = slot.facts().asker.some().unwrap_or_else(|| system.me());
+            RemoteAsker { to, correlation: system.replies.keep(slot.clone()), codec: Codec::Postcard }
         }
     };
     ReplyWire { to, correlation, json: codec == Codec::Json, remaining_ms }
@@ -167,7 +169,7 @@ pub(crate) fn read(
     system: &Arc<SystemInner>,
     wire: ReplyWire,
     message: &'static str,
-    remote: impl FnOnce(AskFacts, (Direct, u64, Codec), Arc<SystemInner>) -> ReplyHandle,
+    remote: impl FnOnce(AskFacts, RemoteAsker, Arc<SystemInner>) -> ReplyHandle,
 ) -> ReplyHandle {
     if wire.to.is_none() {
         return ReplyHandle::default();
@@ -183,7 +185,7 @@ pub(crate) fn read(
     };
     let facts = AskFacts { asker: wire.to, deadline, chain: None, message };
     let codec = if wire.json { Codec::Json } else { Codec::Postcard };
-    remote(facts, (wire.to, wire.correlation, codec), system.clone())
+    remote(facts, RemoteAsker { to: wire.to, correlation: wire.correlation, codec }, system.clone())
 }
 
 impl<R> Serialize for ReplyTo<R> {

@@ -329,11 +329,11 @@ pub(crate) fn set(cell: &Arc<dyn AnyCell>, type_id: u64, body: Vec<u8>, span: u6
         extra.timers.list.push(ActorTimer { id, type_id, body, at, period, is_set });
         id
     });
-    arm_actor(cell, (id, weak), at);
+    arm_actor(cell, id, weak, at);
     id
 }
 
-fn arm_actor(cell: &Arc<dyn AnyCell>, (id, is_set): (u64, Weak<()>), at: u64) {
+fn arm_actor(cell: &Arc<dyn AnyCell>, id: u64, is_set: Weak<()>, at: u64) {
     cell.head().system.clock.timers.arm(at, Arc::new(ActorDue { cell: Arc::downgrade(cell), id, is_set }));
 }
 
@@ -374,7 +374,7 @@ pub(crate) fn ring(cell: &Arc<dyn AnyCell>, id: u64) -> Option<super::envelope::
         Some((timer.type_id, timer.body.clone(), Some((timer.at, Arc::downgrade(&timer.is_set)))))
     })?;
     if let Some((at, is_set)) = again {
-        arm_actor(cell, (id, is_set), at);
+        arm_actor(cell, id, is_set, at);
     }
     let _here = current::enter_system(&head.system);
     let read = head.kind.find(type_id)?.read(

@@ -48,10 +48,10 @@ impl<'a, K: TableKey + Schema, V: Schema + 'static> Rows<'a, K, V> {
         if self.batch.is_empty() {
             self.batch = self.rest.next_batch().await?.into();
         }
-        self.batch.pop_front().map(|row| self.decode(&row)).transpose()
+        self.batch.pop_front().map(|(key, row)| self.decode(&key, &row)).transpose()
     }
 
-    fn decode(&self, (key, row): &(Key, Row)) -> Result<(K, V)> {
+    fn decode(&self, key: &Key, row: &Row) -> Result<(K, V)> {
         Ok((wire::read(Codec::Postcard, &self.table.format().value_of(key)?)?, self.table.decode(key, row)?))
     }
 }
@@ -63,7 +63,7 @@ impl<'a, K: TableKey + Schema, V: Schema + 'static> IntoFuture for Rows<'a, K, V
     fn into_future(mut self) -> Self::IntoFuture {
         Box::pin(async move {
             let rest = self.rest.all().await?;
-            self.batch.iter().chain(&rest).map(|row| self.decode(row)).collect()
+            self.batch.iter().chain(&rest).map(|(key, row)| self.decode(key, row)).collect()
         })
     }
 }

@@ -57,7 +57,8 @@ impl Attempt {
     pub(crate) fn begin<'a>(
         cell: &Arc<dyn AnyCell>,
         kind: &'static TaskKind,
-        (key, stored): (Arc<str>, &StoredTask),
+        key: Arc<str>,
+        stored: &StoredTask,
         shape: StateBytes,
         mut others: impl Iterator<Item = &'a Self>,
     ) -> Self {

@@ -28,7 +28,7 @@ impl Taker {
 
 fn process(block: u64) -> SimulatedWorker {
     let worker = Worker::new().register::<Taker>();
-    SimulatedWorker::new((NodeId(1), Boot(1)), (block, block + 1), &worker, Handle::current())
+    SimulatedWorker::new(NodeId(1), Boot(1), block, block + 1, &worker, Handle::current())
 }
 
 fn frames(process: &SimulatedWorker, kind: Kind) -> Vec<Frame> {

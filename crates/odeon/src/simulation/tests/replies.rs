@@ -71,7 +71,7 @@ impl Named {
 /// Returns a process with one named actor and, at the next serial, one anonymous actor.
 fn with_named() -> (SimulatedWorker, Direct) {
     let worker = Worker::new().register::<Named>();
-    let process = SimulatedWorker::new((NodeId(1), Boot(1)), (1, 2), &worker, Handle::current());
+    let process = SimulatedWorker::new(NodeId(1), Boot(1), 1, 2, &worker, Handle::current());
     let start = |number: u64, global_name: Option<&str>, epoch| {
         let start = Start {
             serial: Serial(Serial::first_of(2).0 + number),

@@ -29,7 +29,7 @@ impl Retiring {
 
 fn process(block: u64) -> SimulatedWorker {
     let worker = Worker::new().register::<Retiring>();
-    SimulatedWorker::new((NodeId(1), Boot(1)), (block, block + 1), &worker, tokio::runtime::Handle::current())
+    SimulatedWorker::new(NodeId(1), Boot(1), block, block + 1, &worker, tokio::runtime::Handle::current())
 }
 
 fn last_frame(process: &SimulatedWorker, kind: Kind) -> Frame {

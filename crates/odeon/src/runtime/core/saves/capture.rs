@@ -69,7 +69,7 @@ mod tests {
     const SECOND: u64 = 1_000_000_000;
 
     /// Returns the time spent on captures in `duration`, and the number of messages without one.
-    fn run(budget: &mut CaptureBudget, start: u64, duration: u64, (capture, handler): (u64, u64)) -> (u64, u64) {
+    fn run(budget: &mut CaptureBudget, start: u64, duration: u64, capture: u64, handler: u64) -> (u64, u64) {
         let mut now = start;
         let mut spent = 0;
         let mut skipped = 0;
@@ -92,13 +92,13 @@ mod tests {
         let capture = 1_000_000;
         // A long quiet period does not raise the limit.
         for start in [SECOND, 1000 * SECOND] {
-            let (spent, _) = run(&mut budget, start, SECOND, (capture, 10_000));
+            let (spent, _) = run(&mut budget, start, SECOND, capture, 10_000);
             assert!((SECOND / TIME_SHARE..=SECOND / TIME_SHARE + BURST_NANOS + capture).contains(&spent), "{spent}");
         }
     }
 
     #[test]
     fn an_actor_within_its_share_captures_before_every_handler() {
-        assert_eq!(run(&mut CaptureBudget::default(), 0, 10 * SECOND, (5_000, 100_000)).1, 0);
+        assert_eq!(run(&mut CaptureBudget::default(), 0, 10 * SECOND, 5_000, 100_000).1, 0);
     }
 }

@@ -173,7 +173,7 @@ impl AnySlot for HeldSlot {
 
     fn route(&self) -> ReplyRoute {
         match self.inner.route() {
-            ReplyRoute::Remote(_, _, codec) => ReplyRoute::Relayed(codec),
+            ReplyRoute::Remote(asker) => ReplyRoute::Relayed(asker.codec),
             route => route,
         }
     }

@@ -56,9 +56,11 @@ pub(crate) type Task = Arc<dyn AnyCell>;
 const SLOT_TURNS: u32 = 32;
 /// The injector is checked first once in this many activations.
 const INJECTOR_EVERY: u64 = 64;
-/// The number of cells that may run between queueing a message on the link and notifying the link. More may run, up to the second number,
-/// while they take less than [`UNSENT_NANOS`] together. A write costs as much as dozens of short turns.
-const UNSENT_TURNS: (u32, u32) = (16, 128);
+/// The number of cells that may run between queueing a message on the link and notifying the link. A write costs as much as dozens of
+/// short turns.
+const UNSENT_TURNS: u32 = 16;
+/// This many may run while they take less than [`UNSENT_NANOS`] together.
+const UNSENT_TURNS_MAX: u32 = 128;
 const UNSENT_NANOS: u64 = 100_000;
 /// The monitor's interval while something is running.
 const TICK: Duration = Duration::from_millis(1);

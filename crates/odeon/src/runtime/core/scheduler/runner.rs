@@ -2,6 +2,7 @@
 
 use super::{
     INJECTOR_EVERY, Runner, RunnerBacklog, SLOT_TURNS, SPARE_IDLE_TIMEOUT, Scheduler, Task, UNSENT_NANOS, UNSENT_TURNS,
+    UNSENT_TURNS_MAX,
 };
 use crate::{clock, runtime::core::run};
 use crossbeam_deque::{Steal, Worker};
@@ -154,9 +155,9 @@ impl Runner {
         }
         if here.unsent.load(Ordering::Relaxed) {
             let turns = self.unsent_turns.get() + 1;
-            let (least, most) = UNSENT_TURNS;
             self.unsent_turns.set(turns);
-            let has_waited = turns >= most || turns >= least && u64::from(turns) * self.pace.get() >= UNSENT_NANOS;
+            let has_waited = turns >= UNSENT_TURNS_MAX
+                || turns >= UNSENT_TURNS && u64::from(turns) * self.pace.get() >= UNSENT_NANOS;
             if self.turn_over.get() || has_waited {
                 self.flush();
             }

@@ -76,7 +76,7 @@ fn entry<A: Handler<DynamicMessage>>(actor: &str, handler: &DynamicHandler) -> H
             ReplyHandle::new(RemoteSlot::<Value>::new(facts, to, entry.reply.unwrap_or(<()>::FINGERPRINT), system))
         },
         needs_self_description: || false,
-        ..HandlerEntry::with::<DynamicMessage>((tell.table(), ask.table()), read)
+        ..HandlerEntry::with::<DynamicMessage>(tell.table(), ask.table(), read)
     }
 }
 
@@ -111,9 +111,7 @@ fn read(
 /// A forwarded ask keeps the codec of its asker, although an actor has created its message.
 fn is_forwarded(origin: &MessageOrigin, handle: Option<&ReplyHandle>) -> bool {
     match (origin, handle.and_then(ReplyHandle::slot).map(|slot| slot.route())) {
-        (MessageOrigin::Remote(remote), Some(ReplyRoute::Remote(asker, ..))) => {
-            *remote.from() != Address::Direct(asker)
-        }
+        (MessageOrigin::Remote(remote), Some(ReplyRoute::Remote(asker))) => *remote.from() != Address::Direct(asker.to),
         _ => false,
     }
 }

@@ -8,7 +8,7 @@ use super::{
     cell::{AnyCell, Birth, Cell, Head},
     current,
     envelope::{self, AskPath, Envelope, MessageOrigin, MessageTable, TellPath},
-    reply::{self, AskFacts, BoxedReply, RemoteSlot, ReplyHandle},
+    reply::{self, AskFacts, BoxedReply, RemoteAsker, RemoteSlot, ReplyHandle},
     run::Reactivation,
     workflow::Builtin,
 };
@@ -33,7 +33,7 @@ use crate::{
     },
 };
 use odeon_protocol::{
-    Direct, Reason,
+    Reason,
     control::{MessageInfo, OnStop, Policy, TypeInfo, WireCodec},
     fast_hash::FastHash,
     frame::Codec,
@@ -75,7 +75,7 @@ type Read = fn(&HandlerEntry, &WrittenAs, &[u8], MessageOrigin, Option<ReplyHand
 /// Makes the handle of an ask whose asker is in another process.
 type WriteReply = fn(&mut dyn Any, Codec) -> Option<Result<Vec<u8>>>;
 
-type Remote = fn(&HandlerEntry, AskFacts, (Direct, u64, Codec), Arc<SystemInner>) -> ReplyHandle;
+type Remote = fn(&HandlerEntry, AskFacts, RemoteAsker, Arc<SystemInner>) -> ReplyHandle;
 
 /// The types that are already described. Descriptions are immutable, so the systems of a process can share them.
 static TYPES: LazyLock<RwLock<HashMap<TypeId, &'static ActorType, FastHash>>> = LazyLock::new(RwLock::default);
@@ -326,15 +326,16 @@ impl fmt::Debug for HandlerEntry {
 
 impl HandlerEntry {
     pub(crate) fn of<A: Handler<M>, M: Message>() -> Self {
-        Self::with::<M>(envelope::tables::<A, M>(), read::<A, M>)
+        let (tell, ask) = envelope::tables::<A, M>();
+        Self::with::<M>(tell, ask, read::<A, M>)
     }
 
     /// Returns the entry for a message that the runtime handles for every actor type.
     pub(crate) fn unaddressed<M: Message>() -> Self {
-        Self::with::<M>((TellPath::<M>::to_any().table(), AskPath::<M>::to_any().table()), read_unaddressed::<M>)
+        Self::with::<M>(TellPath::<M>::to_any().table(), AskPath::<M>::to_any().table(), read_unaddressed::<M>)
     }
 
-    fn with<M: Message>((tell, ask): (&'static MessageTable, &'static MessageTable), read: Read) -> Self {
+    fn with<M: Message>(tell: &'static MessageTable, ask: &'static MessageTable, read: Read) -> Self {
         let silent = M::Reply::FINGERPRINT == <()>::FINGERPRINT;
         let reply = (!silent).then_some(M::Reply::FINGERPRINT);
         let needs_self_description = || needs_self_description::<M>() || needs_self_description::<M::Reply>();
@@ -395,12 +396,7 @@ impl HandlerEntry {
     }
 
     /// Creates the reply handle of an ask from another process.
-    pub(crate) fn remote_reply(
-        &self,
-        facts: AskFacts,
-        to: (Direct, u64, Codec),
-        system: Arc<SystemInner>,
-    ) -> ReplyHandle {
+    pub(crate) fn remote_reply(&self, facts: AskFacts, to: RemoteAsker, system: Arc<SystemInner>) -> ReplyHandle {
         (self.remote)(self, facts, to, system)
     }
 
@@ -450,12 +446,7 @@ fn convert_reply<R: Schema + 'static>(written: &WrittenAs, bytes: &[u8], codec: 
     wire::write(codec, &written.read::<R>(bytes)?)
 }
 
-fn remote<M: Message>(
-    _: &HandlerEntry,
-    facts: AskFacts,
-    to: (Direct, u64, Codec),
-    system: Arc<SystemInner>,
-) -> ReplyHandle {
+fn remote<M: Message>(_: &HandlerEntry, facts: AskFacts, to: RemoteAsker, system: Arc<SystemInner>) -> ReplyHandle {
     ReplyHandle::new(RemoteSlot::<M::Reply>::new(facts, to, M::Reply::FINGERPRINT, system))
 }
 

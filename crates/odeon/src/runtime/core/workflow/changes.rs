@@ -33,12 +33,7 @@ pub(crate) enum Change {
 
 impl Change {
     /// Checks a cron schedule, and returns the change that sets its reminder.
-    pub(crate) fn cron(
-        key: &str,
-        (expression, zone): (&str, &str),
-        message: SentMessage,
-        now: UnixMillis,
-    ) -> Result<Self> {
+    pub(crate) fn cron(key: &str, expression: &str, zone: &str, message: SentMessage, now: UnixMillis) -> Result<Self> {
         let schedule = CronSchedule { expression: expression.to_owned(), zone: zone.to_owned() };
         let due = cron::first(&schedule, now).map_err(Error::other)?;
         Ok(Self::Remind { key: key.into(), due, period: 0, cron: Some(Arc::new(schedule)), message })

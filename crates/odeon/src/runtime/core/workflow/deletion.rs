@@ -8,7 +8,11 @@ use crate::{
         cell::{self, AnyCell},
     },
 };
-use odeon_cluster::workflow::{CancellationCause, WorkflowReply, deletion, placeholder::Placeholder};
+use odeon_cluster::workflow::{
+    CancellationCause, WorkflowReply, deletion, outbox::Outbox, placeholder::Placeholder, receipts::Receipts,
+    tasks::Tasks,
+};
+use odeon_protocol::workflow::Overflow;
 use std::{mem, sync::Arc};
 use tokio::sync::oneshot;
 
@@ -40,7 +44,9 @@ impl Workflow<'_> {
         if let discarded @ 1.. = state.record.tasks.len() {
             tracing::warn!(actor = %self.head.label(), discarded, "discarding the tasks of an actor that is deleted by force");
         }
-        (state.record.tasks, state.tasks, state.task_attempts) = Default::default();
+        state.record.tasks.clear();
+        state.tasks = Tasks::default();
+        state.task_attempts.clear();
         state.task_places.clear();
         let discarded = state.record.open_deliveries() + mem::take(&mut state.record.rejected).len();
         if discarded > 0 {
@@ -50,7 +56,10 @@ impl Workflow<'_> {
         state.returns.drain(..).for_each(|pending| pending.asker.fail(error.clone()));
         state.record.outbox.clear();
         state.record.receipts.clear();
-        (state.outbox, state.receipts, state.attempts, state.record.overflow) = Default::default();
+        state.outbox = Outbox::default();
+        state.receipts = Receipts::default();
+        state.attempts.clear();
+        state.record.overflow = Overflow::default();
     }
 
     /// Keeps an actor whose state has something of value, or may get it from a handler or hook that has to run.

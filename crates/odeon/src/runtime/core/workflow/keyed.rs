@@ -67,7 +67,8 @@ impl Workflow<'_> {
         &mut self,
         key: Arc<str>,
         message: KeyedMessage,
-        (asker, origin): (ReplyHandle, MessageOrigin),
+        asker: ReplyHandle,
+        origin: MessageOrigin,
     ) -> Option<(Envelope, Job)> {
         let (key, codec) = match message {
             KeyedMessage::Json { .. } => (replies::stored_spelling(&self.state.record, key), Codec::Json),
@@ -148,7 +149,7 @@ impl Workflow<'_> {
         let owner = ptr::from_ref(self.saves).addr();
         let (outcome, fates) = Default::default();
         let slot = Arc::new(RecordingSlot { facts, entry, codec: written.codec, cell, owner, outcome, fates });
-        let envelope = message::decode(head, entry, (&written, bytes), Some(ReplyHandle::new(slot.clone())))?;
+        let envelope = message::decode(head, entry, &written, bytes, Some(ReplyHandle::new(slot.clone())))?;
         Ok(Some((envelope, slot, hash.0)))
     }
 
@@ -242,7 +243,7 @@ fn hash_of_value(head: &Head, entry: &HandlerEntry, written: &WrittenAs, bytes: 
         Some(hash) => hash,
         None => {
             let _here = current::enter_system(&head.system);
-            let message = message::decode(head, entry, (written, bytes), None)?;
+            let message = message::decode(head, entry, written, bytes, None)?;
             let bytes = message.body(Codec::Postcard)?;
             let of_opaque = || value_hash::of_opaque(&message.body(Codec::Json).as_ref().unwrap_or(&bytes)[..], &bytes);
             of_postcard(&bytes).unwrap_or_else(of_opaque)

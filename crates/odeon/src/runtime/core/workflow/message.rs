@@ -83,7 +83,8 @@ pub(super) fn handler_of(head: &Head, message: &StoredMessage) -> Result<&'stati
 pub(super) fn decode(
     head: &Head,
     entry: &HandlerEntry,
-    (written, bytes): (&WrittenAs, &[u8]),
+    written: &WrittenAs,
+    bytes: &[u8],
     asker: Option<ReplyHandle>,
 ) -> Result<Envelope> {
     let _here = current::enter_system(&head.system);
@@ -96,7 +97,8 @@ pub(super) fn decode(
 /// Deserializes a delivery or a reminder as a tell.
 pub(super) fn decode_tell(head: &Head, message: &StoredMessage, shape: &StateBytes) -> Result<Envelope> {
     let entry = handler_of(head, message)?;
-    decode(head, entry, (&written_as(&message.value, shape, entry.tell.fingerprint), &message.value.bytes.0), None)
+    let written = written_as(&message.value, shape, entry.tell.fingerprint);
+    decode(head, entry, &written, &message.value.bytes.0, None)
 }
 
 /// Returns an origin that shows this sender to the handler, and reports the outcome to `settle`.

@@ -45,6 +45,17 @@ impl Request {
     }
 }
 
+/// A delivery as it arrives at its receiver.
+struct DeliveryAttempt {
+    sender: Arc<str>,
+    id: DeliveryId,
+    /// The sender's delivery that has to take effect first.
+    previous: Option<DeliveryId>,
+    message: SentMessage,
+    /// How full the sender's outbox is, if that blocks the sender.
+    senders_fill: Option<usize>,
+}
+
 impl Workflow<'_> {
     /// Answers a request, or returns the message for the handler. The caller then has to call [`Self::begin`].
     pub(crate) fn take(&mut self, Request { body, asker, origin }: Request) -> Option<(Envelope, Job)> {
@@ -60,13 +71,15 @@ impl Workflow<'_> {
                 self.take_deletion(asker);
             }
             WorkflowRequest::Deliver { sender, id, previous, message } => {
-                return self.take_delivery((sender, id, previous), &message, None, (asker, origin));
+                let attempt = DeliveryAttempt { sender, id, previous, message, senders_fill: None };
+                return self.take_delivery(attempt, asker, origin);
             }
             WorkflowRequest::DeliverBlocked { sender, id, previous, message, fill } => {
-                return self.take_delivery((sender, id, previous), &message, Some(fill), (asker, origin));
+                let attempt = DeliveryAttempt { sender, id, previous, message, senders_fill: Some(fill) };
+                return self.take_delivery(attempt, asker, origin);
             }
             WorkflowRequest::Recall { sender, id } => {
-                let asker = self.admit_attempt((&sender, id, None), asker)?;
+                let asker = self.admit_attempt(&sender, id, None, asker)?;
                 self.saves.may_change();
                 self.answer_delivery(sender, id, Some(returned_by_operator(false)), asker);
             }
@@ -83,7 +96,7 @@ impl Workflow<'_> {
                 let version = self.note_housekeeping(is_urgent);
                 self.state.releases.push((version, asker));
             }
-            WorkflowRequest::Keyed { key, message } => return self.take_keyed(key, message, (asker, origin)),
+            WorkflowRequest::Keyed { key, message } => return self.take_keyed(key, message, asker, origin),
         }
         None
     }
@@ -91,7 +104,9 @@ impl Workflow<'_> {
     /// Returns the asker of an attempt that is new. Any other one is answered.
     fn admit_attempt(
         &self,
-        (sender, id, previous): (&Arc<str>, DeliveryId, Option<DeliveryId>),
+        sender: &Arc<str>,
+        id: DeliveryId,
+        previous: Option<DeliveryId>,
         asker: ReplyHandle,
     ) -> Option<ReplyHandle> {
         match self.state.receipts.admit(&self.state.record, sender, id, previous) {
@@ -109,12 +124,13 @@ impl Workflow<'_> {
 
     fn take_delivery(
         &mut self,
-        (sender, id, previous): (Arc<str>, DeliveryId, Option<DeliveryId>),
-        SentMessage { message, shape }: &SentMessage,
-        senders_fill: Option<usize>,
-        (asker, origin): (ReplyHandle, MessageOrigin),
+        attempt: DeliveryAttempt,
+        asker: ReplyHandle,
+        origin: MessageOrigin,
     ) -> Option<(Envelope, Job)> {
-        let asker = self.admit_attempt((&sender, id, previous), asker)?;
+        let DeliveryAttempt { sender, id, previous, message, senders_fill } = attempt;
+        let SentMessage { message, shape } = &message;
+        let asker = self.admit_attempt(&sender, id, previous, asker)?;
         if senders_fill.is_some() && self.state.record.is_deleting && self.state.outbox.is_blocked(&self.state.record) {
             self.cancel_deletion(&CancellationCause::BlockedSender(sender.to_string()));
             self.note_housekeeping(true);

@@ -202,7 +202,7 @@ impl Workflow<'_> {
             return self.end_attempt(key, Err(AttemptError::new(ErrorKind::Unsupported, &text)), u32::MAX);
         };
         let shape = state.record.shape_of(&task.input).cloned().unwrap_or_default();
-        let attempt = Attempt::begin(self.cell, kind, (key.clone(), task), shape, state.task_attempts.values());
+        let attempt = Attempt::begin(self.cell, kind, key.clone(), task, shape, state.task_attempts.values());
         state.task_attempts.insert(key, attempt);
     }
 

@@ -114,7 +114,8 @@ impl Notice {
             Some(PendingWatch { watcher: Watcher::Actor(watcher), .. }) => watcher.upgrade(),
             _ => None,
         };
-        let (Some(watcher), actor) = (watcher, self.target.clone()) else { return };
+        let Some(watcher) = watcher else { return };
+        let actor = self.target.clone();
         if is_reachable { tell(&watcher, Reachable { actor }) } else { tell(&watcher, Unreachable { actor }) }
     }
 }
