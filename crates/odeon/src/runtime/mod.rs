@@ -12,6 +12,7 @@
 //! | `core` | mailboxes, the scheduler, timers and saves |
 //! | `backend` | the traits that `link` and `local` implement |
 //! | `binding` | what the runtime needs to know about actors in other languages |
+//! | `migrate` | reads old stored formats |
 
 pub(crate) mod actor;
 pub(crate) mod backend;
@@ -19,6 +20,7 @@ pub(crate) mod binding;
 pub(crate) mod context;
 pub(crate) mod core;
 pub(crate) mod live;
+mod migrate;
 pub(crate) mod reference;
 pub(crate) mod retry;
 pub(crate) mod sending;

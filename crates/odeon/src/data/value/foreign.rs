@@ -42,7 +42,7 @@ pub enum JsonForm {
     Foreign(UnknownFields),
     /// Odeon's own, from an actor. It is not validated again.
     Own,
-    /// Odeon's own, from a client. Arguments that 0.1 has stored have it.
+    /// Odeon's own, from a client. Only `migrate` reads this form.
     OwnUnchecked,
 }
 

@@ -14,6 +14,7 @@ macro_rules! with_plain {
 mod defaults;
 mod description;
 mod foreign;
+mod migrate;
 mod nested;
 mod read;
 #[cfg(test)]
@@ -123,16 +124,6 @@ impl ValueType {
     /// Converts a client's JSON to postcard.
     pub fn read_json(&self, json: &[u8], unknown_fields: UnknownFields) -> Result<Vec<u8>> {
         self.read_json_as(JsonForm::Foreign(unknown_fields), json, unknown_fields)
-    }
-
-    /// Does the same as [`Self::read_json`], but also accepts the form in which 0.1 has stored a foreign type.
-    pub(crate) fn read_stored_json(&self, json: &[u8], unknown_fields: UnknownFields) -> Result<Vec<u8>> {
-        if !self.has_foreign_json {
-            return self.read_json(json, unknown_fields);
-        }
-        let read = |form| self.read_json_as(form, json, unknown_fields);
-        read(JsonForm::Foreign(UnknownFields::RefuseMisspelled))
-            .or_else(|error| read(JsonForm::OwnUnchecked).map_err(|_| error))
     }
 
     /// Converts JSON whose foreign types have the given form.

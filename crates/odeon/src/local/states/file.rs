@@ -8,11 +8,14 @@
 //! state: the rest of the file
 //! ```
 //!
-//! Numbers are little-endian. Format 1 has the magic `"odeon state 1\n"` and no checksum. It is read but no longer written.
+//! Numbers are little-endian.
 //!
-//! An actor's creation has a second file of the same format. Releases that do not know its extension ignore it.
+//! An actor's creation has a second file of the same format.
 
-use super::expected::{self, EXPECTED};
+use super::{
+    expected::{self, EXPECTED},
+    migrate,
+};
 use odeon_protocol::{
     Reason,
     control::Refusal,
@@ -33,7 +36,6 @@ pub(super) const STATE: &str = "state";
 pub(super) const CREATION: &str = "creation";
 
 const MAGIC: &str = "odeon state 2\n";
-const MAGIC_1: &str = "odeon state 1\n";
 /// A longer file name is truncated and ends with a hash of the actor's name.
 const FILE_NAME_BYTES: usize = 200;
 /// Whether the usual file system ignores case. Capitals are then encoded too, because `Ann` and `ann` would share a file.
@@ -131,7 +133,7 @@ impl StateFile {
     }
 
     fn decode(bytes: &[u8]) -> Option<Self> {
-        let rest = bytes.strip_prefix(MAGIC_1.as_bytes()).or_else(|| {
+        let rest = migrate::fields_of_format_1(bytes).or_else(|| {
             let (checksum, rest) = bytes.strip_prefix(MAGIC.as_bytes())?.split_first_chunk()?;
             (u64::from_le_bytes(*checksum) == fnv1a_from(fnv1a(MAGIC), rest)).then_some(rest)
         })?;

@@ -9,6 +9,7 @@ mod index;
 mod journal;
 mod lock;
 mod memory;
+mod migrate;
 mod page_files;
 mod review;
 mod scan;

@@ -3,12 +3,15 @@
 use crate::{
     data::shape::Shape,
     error::{Error, Result},
-    runtime::state::{SavedField, read_fields, unreadable_state},
+    runtime::{
+        migrate,
+        state::{SavedField, read_fields, unreadable_state},
+    },
 };
 use odeon_protocol::{
     erase::CollectTree,
     shape::{
-        NOTES, Postcard, append_field, begin_state,
+        NOTES, append_field, begin_state,
         json::{self, BYTES},
         notes_field, notes_of, value_of_field,
     },
@@ -143,18 +146,12 @@ fn bytes_of(shape: &[u8], value: &Value) -> Result<Vec<u8>, FieldError> {
     let mut written = Vec::new();
     match (Shape::read(shape).ok_or(FieldError::CorruptSchema)?, value[BYTES].as_str()) {
         (Shape::Opaque(_), Some(bytes)) => unhex(bytes).ok_or(FieldError::InvalidBytes),
-        // An export of 0.1.2 has only the bytes of JSON that was too deep to show.
-        (shape, Some(bytes)) if is_too_deep(&shape, bytes) => Ok(unhex(bytes).unwrap_or_default()),
+        (shape, Some(bytes)) if migrate::is_too_deep_to_show(&shape, bytes) => Ok(unhex(bytes).unwrap_or_default()),
         (shape, bytes) => match json::write(&shape, value, &mut written) {
             Ok(()) => Ok(written),
             Err(why) => bytes.and_then(unhex).ok_or(FieldError::Mismatch(why)),
         },
     }
-}
-
-fn is_too_deep(shape: &Shape, hexadecimal: &str) -> bool {
-    let error = unhex(hexadecimal).and_then(|bytes| json::read(shape, &mut Postcard::from_bytes(&bytes)).err());
-    error.is_some_and(|error| error.to_string().contains("recursion limit exceeded"))
 }
 
 #[cfg(test)]

@@ -142,13 +142,13 @@ fn an_upgrade_between_compatible_types_is_applied_once() {
     let (_, upgraded) = load_with(&durable, &saved(&Cents { cents: 12 }, &[]));
     assert_eq!(load_with(&durable, &upgraded).1, upgraded);
     assert!(Durable::whole().read(&mut Cents::default(), &load::<Wide>(&upgraded).1).is_err());
-    // A worker of an earlier release reads the converted value, and carries the marker.
+    // A worker without the upgrade reads the converted value, and carries the marker.
     let carried = &read_fields(&upgraded).unwrap()[1..];
     assert_eq!(load_with(&durable, &saved(&Cents { cents: 1200 }, carried)).0.cents, 1200);
 }
 
 #[test]
-fn a_state_that_an_earlier_release_converted_keeps_its_value_when_its_field_is_widened() {
+fn a_state_that_was_converted_without_a_marker_keeps_its_value_when_its_field_is_widened() {
     versions! {
         First { amount: u32, factor: u32 }
         Second { amount: u32 }

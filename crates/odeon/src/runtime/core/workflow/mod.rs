@@ -57,7 +57,7 @@ use super::{
 };
 use crate::{
     error::{Error, Result},
-    runtime::{sending::Ask, state, task::Attempt},
+    runtime::{migrate, sending::Ask, state, task::Attempt},
 };
 use keyed::PendingKey;
 use new_reminders::NewReminders;
@@ -272,9 +272,7 @@ impl WorkflowSlot {
             state.receipts = receipts;
             state.overflow = root.map(|root| OverflowTable::new(head, writer, root));
             tasks::load(head, &mut record);
-            // Release 0.1.2 stores no ages, so they count from now.
-            let ages = record.outbox.values_mut().map(|delivery| &mut delivery.made_at);
-            ages.filter(|time| **time == 0).for_each(|time| *time = head.system.clock.now());
+            migrate::fill_missing_ages(&mut record, &head.system.clock);
             state.record = record;
         }
         Ok(())
