@@ -156,7 +156,6 @@ impl Error {
             Reason::NoHost => Self::NoHost(text),
             Reason::NoSuchType => Self::NoSuchType(text),
             Reason::Cycle => Self::Cycle(text),
-            // Reasons added by later versions are also treated as protocol errors.
             _ => Self::Protocol { text, may_have_run },
         }
     }

@@ -230,7 +230,7 @@ impl Actor for DynamicActor {
     async fn stopping(&mut self, ctx: &mut Context<Self>) -> Result {
         let stopped = self.hook(Event::Stopping).await;
         let head = ctx.cell().head();
-        if head.departs() {
+        if head.is_moving_away() {
             head.await_new_tasks().await;
         }
         self.context.iter().for_each(|context| context.cleanup().forbid());

@@ -172,7 +172,7 @@ impl ActorContext {
 
     /// Returns whether the actor was ordered to hand its name over to a next instance.
     pub fn is_moving(&self) -> bool {
-        self.head().departs()
+        self.head().is_moving_away()
     }
 
     pub fn parent(&self) -> Option<Address> {

@@ -94,7 +94,7 @@ impl DeferredReply {
         if !awaits_commit {
             return reply_to;
         }
-        saves.urge();
+        saves.make_save_due();
         reply_to.held_by(saves)
     }
 

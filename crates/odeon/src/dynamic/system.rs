@@ -70,12 +70,12 @@ impl DynamicSystem {
 
     /// Ends a test as dropping its `TestSystem` would, but leaves the event loop time to drop the actors.
     pub fn kill_all(&self) {
-        self.0.inner.say_stopping();
+        self.0.inner.mark_stopping();
         end_all(&self.0.inner, true);
     }
 
     pub fn register(&self, kind: DynamicType) {
-        self.0.inner.know(kind.0);
+        self.0.inner.register_type(kind.0);
     }
 
     pub fn fake(&self, real: DynamicType, fake: DynamicType) {

@@ -137,7 +137,7 @@ impl Link {
     pub(super) fn control(self: &Arc<Self>, frame: &Frame) {
         match control::decode(&frame.body()) {
             Ok(message) => self.on_control(message),
-            Err(error) => self.break_off(&error.to_string()),
+            Err(error) => self.close_with_error(&error.to_string()),
         }
     }
 
@@ -190,7 +190,7 @@ impl Link {
                 let places = BTreeSet::from_iter(places);
                 self.lost(&|at| places.contains(&at), true);
             }
-            FromAgent::Refused { text } => self.break_off(&text),
+            FromAgent::Refused { text } => self.close_with_error(&text),
             other => {
                 if let Some(system) = self.system() {
                     self.on_system_control(&system, other);
@@ -202,7 +202,7 @@ impl Link {
     fn on_system_control(self: &Arc<Self>, system: &SystemInner, message: FromAgent) {
         match message {
             FromAgent::DeadLettersWanted { wanted } => system.letters.want(wanted),
-            FromAgent::DeadLetter(letter) => system.letters.hear(&letter),
+            FromAgent::DeadLetter(letter) => system.letters.notify_subscribers(&letter),
             FromAgent::Host(host) => system.hosts.known(*host),
             FromAgent::HostGone { node } => system.hosts.gone(node),
             FromAgent::Describe { request } => {
@@ -258,7 +258,7 @@ impl Link {
     pub(super) fn signal(&self, frame: &Frame) {
         let signal: Signal = match control::decode(&frame.body()) {
             Ok(signal) => signal,
-            Err(error) => return self.break_off(&error.to_string()),
+            Err(error) => return self.close_with_error(&error.to_string()),
         };
         let Some(cell) = self.system().and_then(|system| system.registry.get(frame.header.to.serial)) else { return };
         match signal {

@@ -4,8 +4,8 @@
 //! and received messages in their flow's ledger. The only state that all threads share is a flag, which is set once between two checks of
 //! the counts.
 //!
-//! - **LC-1.** Every change is reported to the agent within about two checks. Unchanged counts are not reported again.
-//! - **LC-2.** The reporting task does not run while nothing changes.
+//! - **CN-1.** Every change is reported to the agent within about two checks. Unchanged counts are not reported again.
+//! - **CN-2.** The reporting task does not run while nothing changes.
 
 use super::{Link, flow::SentEnd};
 use crate::clock;

@@ -63,7 +63,7 @@ impl Link {
             match &Frame::read(share(bytes)) {
                 Ok(frame) if self.queue_if_slow(&system, frame) => {}
                 Ok(frame) => self.take(&system, frame, &mut last),
-                Err(error) => return self.break_off(&error.to_string()),
+                Err(error) => return self.close_with_error(&error.to_string()),
             }
         }
         self.counting.changed();
@@ -162,7 +162,7 @@ impl Link {
         if header.correlation == 0 {
             // If the message was no longer outstanding, it has already been reported as lost with `may_have_run`.
             if fresh {
-                system.came_back(system.sender(header.to.serial), back);
+                system.deliver_returned(system.sender(header.to.serial), back);
             }
             return;
         }

@@ -115,7 +115,7 @@ impl Link {
             let mut waiting = self.large.waiting.lock();
             let Some(order) = waiting.turns.pop_front() else { return false };
             let next = waiting.orders.get(&order).and_then(VecDeque::front);
-            if next.is_some_and(|next| self.shapes.is_sought(next.header.fingerprint)) {
+            if next.is_some_and(|next| self.shapes.is_requested(next.header.fingerprint)) {
                 waiting.stalled.push(order);
                 return true;
             }

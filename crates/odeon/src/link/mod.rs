@@ -402,7 +402,7 @@ impl Link {
     }
 
     /// Closes the link because the agent has refused this process, or has sent something that cannot be parsed.
-    fn break_off(&self, why: &str) {
+    fn close_with_error(&self, why: &str) {
         tracing::error!("closing the connection to the agent: {why}");
         self.fail_asks(why);
         self.mark_lost(why);

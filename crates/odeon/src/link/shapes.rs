@@ -77,7 +77,7 @@ impl KeySet {
 }
 
 impl LinkShapes {
-    pub(super) fn is_sought(&self, fingerprint: u64) -> bool {
+    pub(super) fn is_requested(&self, fingerprint: u64) -> bool {
         matches!(self.known.read().get(&fingerprint), Some(KnownShape::Sought))
     }
 

@@ -172,7 +172,7 @@ async fn serve(link: Arc<Link>, socket: Socket, is_worker: bool) {
             }
         }
     };
-    // `break_off` can end the wait in any of these ways, and has recorded the real cause, such as a revoked token.
+    // `close_with_error` can end the wait in any of these ways, and has recorded the real cause, such as a revoked token.
     let why = match &*link.state.borrow() {
         LinkState::Lost(cause) if cause != CLOSED => cause.clone(),
         _ => why,

@@ -287,7 +287,7 @@ impl Messaging for LocalSystem {
 
     fn dead_letter(&self, letter: DeadLetter) -> bool {
         self.system().is_ok_and(|system| {
-            system.letters.hear(&letter);
+            system.letters.notify_subscribers(&letter);
             true
         })
     }

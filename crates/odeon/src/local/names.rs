@@ -1,11 +1,11 @@
 //! Global names within one process.
 //!
-//! - **N-1.** A name has at most one cell with an open mailbox.
-//! - **N-2.** If a name has no such cell but is about to get one, its messages are buffered in order. They are delivered to the new cell
+//! - **NL-1.** A name has at most one cell with an open mailbox.
+//! - **NL-2.** If a name has no such cell but is about to get one, its messages are buffered in order. They are delivered to the new cell
 //!   before any sender can reach that cell directly.
-//! - **N-3.** The table's lock is held while a state is looked up for a missing name, and while a dormant actor's state is removed.
+//! - **NL-3.** The table's lock is held while a state is looked up for a missing name, and while a dormant actor's state is removed.
 //!   Otherwise a message could find the state just before its deletion, and create the actor again. The store is locked after the table.
-//! - **N-4.** The declaration of a durable actor is stored before the actor handles a message, and outlives the program like its state.
+//! - **NL-4.** The declaration of a durable actor is stored before the actor handles a message, and outlives the program like its state.
 
 use super::{LocalDeclaration, becomes_dormant, no_holder, push, states::LocalStates, troupe::LocalTroupe};
 use crate::{
@@ -169,7 +169,7 @@ impl LocalNames {
         Self { table: Arc::default(), epoch: Arc::new(AtomicU64::new(now)), blocks: AtomicU64::default(), states }
     }
 
-    /// Returns the dormant entry of an actor that an earlier run of the program created (N-4).
+    /// Returns the dormant entry of an actor that an earlier run of the program created (NL-4).
     fn restore(&self, system: &SystemInner, name: &str) -> Result<Option<LocalName>> {
         let Some(creation) = self.states.creation(name)? else { return Ok(None) };
         let declaration = LocalDeclaration::from_stored(system, creation)?;
@@ -186,7 +186,7 @@ impl LocalNames {
         }
     }
 
-    /// Reads the state for a new instance, and stores its declaration (N-4).
+    /// Reads the state for a new instance, and stores its declaration (NL-4).
     pub(super) fn load(&self, name: Arc<str>, epoch: u64) -> BoxFuture<'static, Result<Option<StateBytes>, Refusal>> {
         let table = self.table.lock();
         let creation = table.names.get(&name).and_then(|found| found.declaration.to_stored());
@@ -264,7 +264,7 @@ impl LocalNames {
             let mut table = self.table.lock();
             let closed = table.closed;
             let Some(found) = table.names.get_mut(name) else {
-                // An actor that has a state is dormant, even if it has never run in this program (N-3).
+                // An actor that has a state is dormant, even if it has never run in this program (NL-3).
                 if !(starts || self.states.contains(name) && !self.states.has_placeholder(name)) {
                     return SendOutcome::Refused(no_holder(name), envelope);
                 }
@@ -406,7 +406,7 @@ impl LocalNames {
         self.table.lock().names.get(name).is_some_and(|found| !matches!(found.state, LocalNameState::Dormant))
     }
 
-    /// Frees a dormant name and removes its state (N-3). Returns whether the name is free now.
+    /// Frees a dormant name and removes its state (NL-3). Returns whether the name is free now.
     pub(super) fn forget(&self, name: Arc<str>) -> BoxFuture<'static, Result<bool, Refusal>> {
         let mut table = self.table.lock();
         if table.names.get(&name).is_some_and(|found| !matches!(found.state, LocalNameState::Dormant)) {
@@ -425,7 +425,7 @@ impl LocalNames {
             return;
         };
         found.state = LocalNameState::Stopping(cell.clone());
-        // The mailbox is closed under the table's lock, so a sender that finds it closed also finds the name stopping (N-2).
+        // The mailbox is closed under the table's lock, so a sender that finds it closed also finds the name stopping (NL-2).
         let held = close().into_iter().map(|envelope| LocalHold { envelope, starts: false });
         found.held.extend(held);
         drop(table);
@@ -486,7 +486,7 @@ impl LocalNames {
         if failure.is_some() || closed || !stays {
             aftermath = Aftermath::of(found);
         }
-        // The end of the program alone does not free a stored name (N-4).
+        // The end of the program alone does not free a stored name (NL-4).
         let ended = found.declaration.to_stored().filter(|_| !closed || failure.is_some());
         if stays {
             found.sleep_on();

@@ -132,7 +132,7 @@ pub fn flush() {
 pub fn fault(text: &str) -> Option<String> {
     match EnvFilter::try_new(text) {
         Err(error) => Some(format!("{text:?} cannot be parsed ({error}). {LEVELS}")),
-        Ok(_) if means_little(text) => {
+        Ok(_) if names_only_foreign_targets(text) => {
             Some(format!("{text:?} is not a level, and as a filter it matches only a module of that name. {LEVELS}"))
         }
         Ok(_) => None,
@@ -157,7 +157,7 @@ fn parse(given: Option<&str>, default: &str) -> (EnvFilter, Option<String>) {
 }
 
 /// Returns `true` if the filter consists only of target names that are not Odeon's, which usually means a misspelled level.
-fn means_little(text: &str) -> bool {
+fn names_only_foreign_targets(text: &str) -> bool {
     let is_word = |part: &str| {
         part.parse::<LevelFilter>().is_err() && !part.contains(['=', '[', ':']) && !part.starts_with("odeon")
     };
@@ -392,10 +392,10 @@ mod tests {
     #[test]
     fn a_word_that_is_no_level_is_noticed() {
         for text in ["verbose", "all,on", " INF "] {
-            assert!(means_little(text), "{text}");
+            assert!(names_only_foreign_targets(text), "{text}");
         }
         for text in ["info", "Debug", "off", "hyper,warn", "poll=debug", "odeon_node", "3", "a::b"] {
-            assert!(!means_little(text), "{text}");
+            assert!(!names_only_foreign_targets(text), "{text}");
         }
         let (_, wrong) = parse(Some("info,=="), "info");
         assert!(wrong.is_some_and(|wrong| wrong.contains("cannot be parsed")));

@@ -76,7 +76,7 @@ impl WaitingPlace {
             system.timers.arm(clock::fine() + clock::nanos(TELL_WAIT), alarm.clone());
             alarm
         });
-        alarm.rang(cx.waker())
+        alarm.has_expired(cx.waker())
     }
 }
 

@@ -50,12 +50,12 @@ impl SimulatedWorker {
         tokio: tokio::runtime::Handle,
     ) -> Self {
         let config = SystemConfig { node, boot, block, runners: 1, host: node.to_string(), ..SystemConfig::default() };
-        let inner = SystemInner::new(config, tokio, Timers::still());
+        let inner = SystemInner::new(config, tokio, Timers::without_thread());
         let link = Link::new(Direct { node, boot, serial: own_serial(block) });
         link.bind(&inner);
         inner.set_backend(Arc::new(LinkBackend(link.clone())));
         inner.own_block(placed);
-        worker.types().for_each(|kind| inner.know(kind));
+        worker.types().for_each(|kind| inner.register_type(kind));
         link.declare_types(worker.types());
         let inlet = Mutex::new(link.inlet());
         Self { system: System { inner }, link, inlet }

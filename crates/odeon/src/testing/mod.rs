@@ -253,7 +253,7 @@ impl Deref for TestSystem {
 
 impl Drop for TestSystem {
     fn drop(&mut self) {
-        self.inner.say_stopping();
+        self.inner.mark_stopping();
         drop(self.0.backend.close());
         end_all(&self.inner, true);
         self.inner.shut_down();

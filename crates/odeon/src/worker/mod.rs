@@ -352,7 +352,7 @@ impl Worker {
         let event_loop = self.hosting.event_loop.take();
         let config = SystemConfig { restless, event_loop, ..SystemConfig::default() };
         let system = system_of(Arc::new(LinkBackend(greeted.link.clone())), &greeted.admitted.welcome, config)?;
-        self.kinds.iter().for_each(|kind| system.inner.know(kind));
+        self.kinds.iter().for_each(|kind| system.inner.register_type(kind));
         system.inner.capabilities.write().extend(std::mem::take(&mut self.capabilities));
         let names = greeted.admitted.welcome.listeners.clone();
         let dedicated = greeted.admitted.welcome.dedicated;
@@ -410,7 +410,7 @@ impl Worker {
         if let Some(restless) = self.restless {
             system = system.restless(restless);
         }
-        self.kinds.iter().for_each(|kind| system.inner.know(kind));
+        self.kinds.iter().for_each(|kind| system.inner.register_type(kind));
         let program = self.hello().name;
         system.inner.types_are_listed.store(true, Ordering::Relaxed);
         system.inner.capabilities.write().extend(self.capabilities.into_iter().chain(self.alone));
@@ -528,7 +528,7 @@ async fn stop(system: &System, link: &Arc<Link>, served: Option<JoinHandle<Resul
 /// Kills all actors immediately, because the agent that decides what happens to them is gone.
 pub(crate) async fn abandon(system: &System) {
     const PATIENCE: Duration = Duration::from_secs(1);
-    system.inner.say_stopping();
+    system.inner.mark_stopping();
     end_all(&system.inner, true);
     let emptied = async {
         while system.inner.registry.len() > 0 {

@@ -168,8 +168,7 @@ impl<K> SenderFlow<K> {
         number
     }
 
-    /// Returns the maximum span of sequence numbers. It is smaller with the initial window, because builds that only support that window
-    /// cannot distinguish more numbers.
+    /// Returns the maximum span of sequence numbers. It is smaller with the initial window, so that the flow's rings need not grow.
     const fn numbers(&self) -> u32 {
         if self.window == FLOW_FIRST_WINDOW && self.span() <= Ring::NARROW_BITS {
             Ring::NARROW_BITS

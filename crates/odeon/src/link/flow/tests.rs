@@ -168,7 +168,6 @@ fn windows_shrink_as_more_receivers_fall_behind() {
     }
 }
 
-/// Such messages may be passed on to a process of an older build, which cannot distinguish more sequence numbers.
 #[test]
 fn a_flow_to_a_name_or_a_troupe_keeps_its_initial_window() {
     for to in [FlowTarget::Name("test/a".into()), FlowTarget::Troupe(at_place(1))] {

@@ -49,7 +49,7 @@ use std::{
 /// #[actor("web.site")]
 /// impl Site {
 ///     async fn visit(&mut self, visit: Visit, ctx: &mut Context<Self>) -> odeon::Result<()> {
-///         // The one actor of that name, wherever it lives; the message starts it.
+///         // The message starts the page's actor if it is not running.
 ///         ctx.named::<Page>(&visit.page).tell(visit).await?;
 ///         Ok(())
 ///     }

@@ -2,7 +2,7 @@
 //!
 //! This is how a `tell` that does not go through `ctx` finds its sender and its system.
 //!
-//! - **T-1.** The pointers in [`RUNNING`] come from references that are still borrowed by the guard that set them.
+//! - **TL-1.** The pointers in [`RUNNING`] come from references that are still borrowed by the guard that set them.
 
 use super::{
     cell::Head,
@@ -39,7 +39,7 @@ const CHILD_COSTS: u32 = 12;
 thread_local! {
     static RUNNING: Cell<RunningActor> = const { Cell::new(NOTHING) };
     static SPENT: Cell<u32> = const { Cell::new(0) };
-    static LOOKS: Cell<bool> = const { Cell::new(false) };
+    static IS_INSPECTING: Cell<bool> = const { Cell::new(false) };
 }
 
 /// Restores the previous actor and system when it is dropped.
@@ -88,20 +88,20 @@ pub(crate) fn leave_actor() -> CurrentGuard<'static> {
 }
 
 /// Runs a serialization whose output is only inspected. Reply handles in the value stay responsible for their replies.
-pub(crate) fn looking<T>(write: impl FnOnce() -> T) -> T {
-    let before = LOOKS.replace(true);
+pub(crate) fn inspecting<T>(write: impl FnOnce() -> T) -> T {
+    let before = IS_INSPECTING.replace(true);
     let written = write();
-    LOOKS.set(before);
+    IS_INSPECTING.set(before);
     written
 }
 
-pub(crate) fn is_looking() -> bool {
-    LOOKS.get()
+pub(crate) fn is_inspecting() -> bool {
+    IS_INSPECTING.get()
 }
 
 #[inline]
 fn head<'a>() -> Option<&'a Head> {
-    // SAFETY: T-1. Callers in this module use the reference within a single expression.
+    // SAFETY: TL-1. Callers in this module use the reference within a single expression.
     unsafe { RUNNING.get().head.as_ref() }
 }
 
@@ -112,7 +112,7 @@ pub(crate) fn with_head<T>(read: impl FnOnce(&Head) -> T) -> Option<T> {
 
 /// Returns the system whose code is running.
 pub(crate) fn system() -> Option<Arc<SystemInner>> {
-    // SAFETY: T-1.
+    // SAFETY: TL-1.
     unsafe { RUNNING.get().system.as_ref() }.cloned()
 }
 

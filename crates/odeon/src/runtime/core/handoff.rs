@@ -118,7 +118,8 @@ impl Head {
         self.identity.is_some() && keeps_all && self.is_free()
     }
 
-    pub(crate) fn departs(&self) -> bool {
+    /// Returns whether the actor has a name and is being handed off to another process.
+    pub(crate) fn is_moving_away(&self) -> bool {
         self.identity.is_some() && self.with_extra(|extra| extra.handoff.is_some())
     }
 

@@ -190,7 +190,7 @@ pub(crate) fn read(
 
 impl<R> Serialize for ReplyTo<R> {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        if current::is_looking() {
+        if current::is_inspecting() {
             return ReplyWire { to: Direct::NONE, correlation: 0, json: false, remaining_ms: 0 }.serialize(serializer);
         }
         let system = current::system();

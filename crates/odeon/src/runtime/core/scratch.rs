@@ -3,7 +3,7 @@
 //! A handler's future is first polled in a buffer that belongs to the thread. A future cannot be moved after its first poll. If it has to
 //! wait, the actor therefore takes over the whole buffer, and the thread gets another one.
 //!
-//! - **F-1.** `Parked` owns its future and the memory that holds it. Only its `Drop` implementation frees them.
+//! - **FU-1.** `Parked` owns its future and the memory that holds it. Only its `Drop` implementation frees them.
 
 use crate::error::{Error, panic_text};
 use std::{
@@ -262,7 +262,7 @@ impl Parked {
     /// Polls the future again, and returns it if it is still pending.
     #[inline]
     pub(crate) fn poll(mut self, cx: &mut Context<'_>) -> Result<PollStep, Self> {
-        // SAFETY: F-1. The future has not moved since it was constructed.
+        // SAFETY: FU-1. The future has not moved since it was constructed.
         let future = unsafe { Pin::new_unchecked(self.0.as_mut()) };
         match catch_unwind(AssertUnwindSafe(|| future.poll(cx))) {
             Ok(Poll::Ready(end)) => Ok(PollStep::Done(end)),
@@ -274,9 +274,9 @@ impl Parked {
 
 impl Drop for Parked {
     fn drop(&mut self) {
-        // SAFETY: F-1. The future is still alive when its layout is read.
+        // SAFETY: FU-1. The future is still alive when its layout is read.
         let layout = unsafe { Layout::for_value(self.0.as_ref()) };
-        // SAFETY: F-1. The future is dropped only here.
+        // SAFETY: FU-1. The future is dropped only here.
         unsafe { drop_guarded(self.0) };
         if is_small(layout) {
             Buffer::give(self.0.cast());

@@ -40,7 +40,7 @@ impl SystemClock {
     }
 
     pub(crate) fn paused() -> Self {
-        Self { paused: Some(AtomicU64::new(0)), ..Self::running(Timers::still()) }
+        Self { paused: Some(AtomicU64::new(0)), ..Self::running(Timers::without_thread()) }
     }
 
     pub(crate) const fn is_paused(&self) -> bool {

@@ -3,7 +3,7 @@
 //! One thread fires all timers and sleeps until the next one is due. Armed timers are stored in several [`Deadlines`] queues, each of
 //! which is shared by a few threads.
 //!
-//! - **M-1.** The thread sleeps indefinitely while no timer is armed.
+//! - **TM-1.** The thread sleeps indefinitely while no timer is armed.
 
 use super::{
     cell::{self, AnyCell},
@@ -53,14 +53,14 @@ thread_local! {
 impl Timers {
     /// Starts the thread, which runs until [`Timers::stop`].
     pub(crate) fn start() -> std::io::Result<Arc<Self>> {
-        let timers = Self::still();
+        let timers = Self::without_thread();
         let running = timers.clone();
         std::thread::Builder::new().name("odeon-timers".to_owned()).spawn(move || running.run())?;
         Ok(timers)
     }
 
     /// Creates timers without a thread. Due timers expire when [`Timers::turn`] is called.
-    pub(crate) fn still() -> Arc<Self> {
+    pub(crate) fn without_thread() -> Arc<Self> {
         Arc::new(Self {
             shards: Default::default(),
             next: AtomicU64::new(clock::NEVER),
@@ -207,7 +207,7 @@ impl Alarm {
     }
 
     /// Returns whether the time has come. If not, this waker is woken when it does.
-    pub(crate) fn rang(&self, waker: &Waker) -> bool {
+    pub(crate) fn has_expired(&self, waker: &Waker) -> bool {
         match &mut *self.state.lock() {
             AlarmState::Rang => true,
             AlarmState::Set(set) => {

@@ -129,7 +129,7 @@ pub(crate) async fn check(system: &SystemInner, only: Option<Serial>) -> Vec<Uns
         let Some(saves) = cell.head().saves.clone() else { continue };
         let (version, committed) = saves.versions();
         if committed < version && !planted::is(Fault::NoLastSave) {
-            saves.urge();
+            saves.make_save_due();
             // This also sends the state that was captured before a slow handler.
             saves.resume(&cell);
             awaited.push((cell, saves, version));

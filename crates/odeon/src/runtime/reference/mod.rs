@@ -201,7 +201,7 @@ impl<'de, A: Actor> Deserialize<'de> for ActorRef<A> {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         let raw = RawRef::deserialize(deserializer)?;
         if let Some(system) = raw.system() {
-            system.know(ActorType::of::<A>());
+            system.register_type(ActorType::of::<A>());
         }
         Ok(Self::from_raw(raw))
     }

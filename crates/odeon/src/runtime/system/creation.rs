@@ -256,7 +256,7 @@ impl<A: Actor> Creation<A> {
         if self.is_private(kind) {
             return CreationStage::Done(Some(self.here(kind)));
         }
-        self.system.know(kind);
+        self.system.register_type(kind);
         match self.spec(kind) {
             Ok(spec) => CreationStage::Placing(self.system.backend().create(spec), self.system),
             Err(error) => CreationStage::Done(Some(Err(error))),

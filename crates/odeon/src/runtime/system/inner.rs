@@ -327,7 +327,7 @@ impl SystemInner {
     }
 
     /// Registers an actor type by name, unless the worker has a fixed list of types.
-    pub(crate) fn know(&self, kind: &'static ActorType) {
+    pub(crate) fn register_type(&self, kind: &'static ActorType) {
         if !self.types_are_listed.load(Ordering::Relaxed) && !self.types.read().contains_key(kind.name) {
             self.types.write().insert(kind.name, kind);
             self.replied.write().extend(kind.handlers().filter_map(|entry| Some((entry.reply_type, entry.reply?))));
@@ -445,7 +445,7 @@ impl SystemInner {
     }
 
     /// Marks the system as stopping, which prevents new actors and wakes the tasks that wait for the shutdown.
-    pub(crate) fn say_stopping(&self) {
+    pub(crate) fn mark_stopping(&self) {
         self.is_stopping.store(true, Ordering::SeqCst);
         self.stopping.send_replace(true);
     }

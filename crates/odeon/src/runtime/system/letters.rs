@@ -148,7 +148,7 @@ impl LetterListeners {
     }
 
     /// Delivers a letter to the subscribers in this process.
-    pub(crate) fn hear(&self, letter: &DeadLetter) {
+    pub(crate) fn notify_subscribers(&self, letter: &DeadLetter) {
         let mut listeners = self.listeners.lock();
         for listener in listeners.iter_mut().flatten() {
             let missed = mem::take(&mut listener.missed).saturating_add(letter.missed);
@@ -181,7 +181,7 @@ impl LetterListeners {
 
 impl SystemInner {
     /// Publishes a message that was returned within this process to the subscribers on all hosts.
-    pub(crate) fn tell_of(&self, origin: &MessageOrigin, returned: &Returned) {
+    pub(crate) fn publish_dead_letter(&self, origin: &MessageOrigin, returned: &Returned) {
         let Some(missed) = self.letters.admit(returned.count()) else { return };
         let (message, type_id, codec, body) = written(&returned.body);
         let letter = DeadLetter {
@@ -222,7 +222,7 @@ fn written(body: &ReturnedBody) -> (String, u64, Codec, Vec<u8>) {
     match body {
         ReturnedBody::Value(envelope) => {
             let table = envelope.table();
-            let written = current::looking(|| envelope.body(Codec::Postcard)).map(|body| (Codec::Postcard, body));
+            let written = current::inspecting(|| envelope.body(Codec::Postcard)).map(|body| (Codec::Postcard, body));
             let (codec, body) = written.unwrap_or((Codec::Raw, Vec::new()));
             (table.name.to_owned(), table.type_id, codec, body)
         }
@@ -249,7 +249,7 @@ mod tests {
         assert!(system.dead_letters().is_err());
         drop(all.pop());
         let mut letters = system.dead_letters().unwrap();
-        system.inner.letters.hear(&letter());
+        system.inner.letters.notify_subscribers(&letter());
         assert_eq!(letters.try_next(), Some(letter()));
         system.stop().await;
     }
@@ -258,9 +258,9 @@ mod tests {
     async fn a_full_subscription_receives_letters_again_after_it_is_read() {
         let system = System::local();
         let mut letters = system.dead_letters().unwrap();
-        (0..DEAD_LETTERS_KEPT + 3).for_each(|_| system.inner.letters.hear(&letter()));
+        (0..DEAD_LETTERS_KEPT + 3).for_each(|_| system.inner.letters.notify_subscribers(&letter()));
         assert_eq!(std::iter::from_fn(|| letters.try_next()).count(), DEAD_LETTERS_KEPT);
-        system.inner.letters.hear(&letter());
+        system.inner.letters.notify_subscribers(&letter());
         assert_eq!(letters.try_next().unwrap().missed, 3);
         system.stop().await;
     }

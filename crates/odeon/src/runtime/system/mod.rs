@@ -115,7 +115,7 @@ impl System {
     /// Registers an actor type, so that references and creation requests that identify the type by name can be resolved.
     #[must_use]
     pub fn register<A: Actor>(self) -> Self {
-        self.inner.know(ActorType::of::<A>());
+        self.inner.register_type(ActorType::of::<A>());
         self
     }
 
@@ -144,7 +144,7 @@ impl System {
     /// ```
     #[must_use]
     pub fn named<A: Actor>(&self, key: impl AsRef<str>) -> ActorRef<A> {
-        self.inner.know(ActorType::of::<A>());
+        self.inner.register_type(ActorType::of::<A>());
         let name = format!("{}/{}", A::TYPE, key.as_ref());
         ActorRef::from_raw(RawRef::bound(&self.inner, Address::named(name, true)))
     }
@@ -178,7 +178,7 @@ impl System {
     ///
     /// Returns an error if the lookup cannot be completed, for example `Error::Unreachable` if the connection to the agent is lost.
     pub async fn find_name<A: Actor>(&self, name: &str) -> Result<Option<ActorRef<A>>> {
-        self.inner.know(ActorType::of::<A>());
+        self.inner.register_type(ActorType::of::<A>());
         Ok(self.find_raw(name).await?.map(ActorRef::from_raw))
     }
 
@@ -230,7 +230,7 @@ impl System {
     /// Returns a typed reference to the actor at `address`.
     #[must_use]
     pub fn reference<A: Actor>(&self, address: Address) -> ActorRef<A> {
-        self.inner.know(ActorType::of::<A>());
+        self.inner.register_type(ActorType::of::<A>());
         ActorRef::from_raw(RawRef::bound(&self.inner, address))
     }
 

@@ -147,7 +147,7 @@ impl SystemInner {
         match asked {
             // The origin is dropped afterwards, because the reply already reports the message's outcome.
             Some(handle) => {
-                self.tell_of(&origin, &returned);
+                self.publish_dead_letter(&origin, &returned);
                 self.count_dead(&returned);
                 handle.fail(error.clone());
             }
@@ -163,13 +163,13 @@ impl SystemInner {
             // The return is processed in the sender's process.
             MessageOrigin::Remote(remote) => return remote.give_back(returned),
         };
-        self.tell_of(&origin, &returned);
-        self.came_back(sender, returned);
+        self.publish_dead_letter(&origin, &returned);
+        self.deliver_returned(sender, returned);
     }
 
     /// Delivers a returned message to a local actor, or to the program if `sender` is `None`. For messages that arrived through the
     /// agent, the agent publishes the dead letter.
-    pub(crate) fn came_back(&self, sender: Option<Serial>, returned: Returned) {
+    pub(crate) fn deliver_returned(&self, sender: Option<Serial>, returned: Returned) {
         self.count_dead(&returned);
         let unheard = match sender {
             None => self.returns.to_program(returned),

@@ -20,7 +20,7 @@ impl SystemInner {
     /// Stops the ordinary actors, then the actors that stop last, and then the threads.
     pub(crate) async fn stop(self: &Arc<Self>) {
         self.await_held_messages().await;
-        self.say_stopping();
+        self.mark_stopping();
         self.backend().close().await;
         let waves = [(Wave::Most, STOP_GRACE / 4 * 3), (Wave::All, STOP_GRACE / 4), (Wave::Killed, STOP_GRACE / 10)];
         for (wave, span) in waves {

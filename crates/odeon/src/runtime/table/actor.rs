@@ -109,7 +109,7 @@ impl ActorTables {
             FlushStep::Save => {
                 self.ids = cells.iter().filter_map(|cell| cell.root.id()).collect();
                 saves.may_change();
-                saves.urge();
+                saves.make_save_due();
                 polled.has_changed = true;
             }
             FlushStep::RetryAt(time) if self.retry_at.is_none_or(|armed| armed <= now || time < armed) => {

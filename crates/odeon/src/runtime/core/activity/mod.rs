@@ -114,7 +114,7 @@ impl ActivityLog {
     }
 
     /// Records the CPU time of a sample.
-    pub(crate) fn worked(&self, head: &Head, sample: WorkSample) {
+    pub(crate) fn record_work(&self, head: &Head, sample: WorkSample) {
         self.period.lock().work.add(head.identity.is_some().then_some(head.serial), sample);
     }
 

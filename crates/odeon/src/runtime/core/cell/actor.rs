@@ -175,7 +175,7 @@ impl Head {
     /// Runs after `stopping`, and saves a durable actor's state for the next instance. `cell` is the cell of this head.
     fn leave_name<'a>(&'a self, cell: Arc<dyn AnyCell>, actor: &'a mut AnyActor) -> BoxFuture<'a, ()> {
         Box::pin(async move {
-            let departs = self.departs();
+            let departs = self.is_moving_away();
             if departs {
                 self.await_new_tasks().await;
             }
@@ -267,7 +267,7 @@ fn not_running() -> PollStep {
 
 /// A context's pointer to the cell that contains it.
 ///
-/// - **P-1.** Users only borrow a context, and only while the runner holds the cell. The pointer is therefore valid whenever it is used.
+/// - **PT-1.** Users only borrow a context, and only while the runner holds the cell. The pointer is therefore valid whenever it is used.
 pub(crate) struct CellPtr<A: Actor>(*const Cell<A>);
 
 // SAFETY: the pointer is equivalent to a reference to a cell, which is `Sync`.
@@ -277,13 +277,13 @@ unsafe impl<A: Actor> Sync for CellPtr<A> {}
 
 impl<A: Actor> CellPtr<A> {
     pub(crate) fn head(&self) -> &Head {
-        // SAFETY: P-1.
+        // SAFETY: PT-1.
         unsafe { &(*self.0).head }
     }
 
     /// Returns an owned reference to the cell.
     pub(crate) fn shared_any(&self) -> Arc<dyn AnyCell> {
-        // SAFETY: by P-1, the pointer came from an `Arc` that the runner still holds.
+        // SAFETY: by PT-1, the pointer came from an `Arc` that the runner still holds.
         unsafe {
             Arc::increment_strong_count(self.0);
             Arc::from_raw(self.0)

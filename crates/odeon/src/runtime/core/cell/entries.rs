@@ -3,7 +3,7 @@
 //! Senders append to one queue while the runner takes entries from the front of another, and then the two queues are swapped. Neither
 //! queue therefore needs to be a ring buffer, and entries are written and read in place.
 //!
-//! - **EN-1.** A buffer owns its slots from `first` on. The earlier slots were handed out by [`Entries::take_in_place`].
+//! - **MB-1.** A buffer owns its slots from `first` on. The earlier slots were handed out by [`Entries::take_in_place`].
 
 use crate::runtime::core::envelope::MailboxEntry;
 use std::{
@@ -23,7 +23,7 @@ struct EntryBuffer {
 
 impl Drop for EntryBuffer {
     fn drop(&mut self) {
-        // SAFETY: EN-1.
+        // SAFETY: MB-1.
         self.slots[self.first..].iter_mut().for_each(|slot| unsafe { ManuallyDrop::drop(slot) });
     }
 }

@@ -3,7 +3,7 @@
 //! Small messages are stored inline in the envelope, and larger ones are boxed. There is one static table for each pair of actor type and
 //! message type. Its functions start the handler, drop the value, and expose the value for serialization.
 //!
-//! - **V-1.** `payload` holds a value of the type that `table` was made for. This is true from [`Envelope::pack`] until the table's
+//! - **EV-1.** `payload` holds a value of the type that `table` was made for. This is true from [`Envelope::pack`] until the table's
 //!   `start` or `drop`, or [`Envelope::into_message`], has taken the value. The envelope is then forgotten rather than dropped.
 
 mod origin;
@@ -283,7 +283,7 @@ impl Envelope {
 
     /// Returns the message if it is of that type, and leaves it in its place in the mailbox.
     pub(crate) fn get<M: Message>(&self) -> Option<&M> {
-        // SAFETY: V-1: the tables of this message type hold an `M`, and `value` points to it.
+        // SAFETY: EV-1: the tables of this message type hold an `M`, and `value` points to it.
         self.is::<M>().then(|| unsafe { &*std::ptr::from_ref(self.value()).cast::<M>() })
     }
 
@@ -296,7 +296,7 @@ impl Envelope {
         // SAFETY: the origin is dropped only here, because the envelope is forgotten.
         unsafe { std::ptr::drop_in_place(&raw mut envelope.origin) };
         let payload = &raw mut envelope.payload;
-        // SAFETY: by V-1, the payload holds an `M` or an `AskPayload<M>`, and it is not taken again.
+        // SAFETY: by EV-1, the payload holds an `M` or an `AskPayload<M>`, and it is not taken again.
         unsafe {
             if envelope.table.is_ask { Ok(take::<AskPayload<M>>(payload).message) } else { Ok(take::<M>(payload)) }
         }
@@ -304,7 +304,7 @@ impl Envelope {
 
     /// Returns the reply handle if the message is an ask.
     pub(crate) fn handle(&mut self) -> Option<&mut ReplyHandle> {
-        // SAFETY: V-1. The pointer points into the payload, which is borrowed for as long as `self`.
+        // SAFETY: EV-1. The pointer points into the payload, which is borrowed for as long as `self`.
         unsafe { (self.table.handle)(&raw mut self.payload).map(|handle| &mut *handle) }
     }
 
@@ -322,7 +322,7 @@ impl Envelope {
 
     /// Returns the message as a serializable value.
     pub(crate) fn value(&self) -> &dyn Writable {
-        // SAFETY: V-1. The pointer points into the payload, which is borrowed for as long as `self`.
+        // SAFETY: EV-1. The pointer points into the payload, which is borrowed for as long as `self`.
         unsafe { &*(self.table.value)(&raw const self.payload) }
     }
 
@@ -332,7 +332,7 @@ impl Envelope {
         if table.message != self.table.message || table.dynamic != self.table.dynamic {
             return false;
         }
-        // The payload's type depends only on the message type and on whether it is an ask, so V-1 still holds.
+        // The payload's type depends only on the message type and on whether it is an ask, so EV-1 still holds.
         self.table = table;
         true
     }
@@ -348,14 +348,14 @@ impl Envelope {
         scratch: &mut Scratch,
         cx: &mut Context<'_>,
     ) -> PollStep {
-        // SAFETY: by V-1, `start` may take the value. The caller guarantees that the envelope and the cell are valid.
+        // SAFETY: by EV-1, `start` may take the value. The caller guarantees that the envelope and the cell are valid.
         unsafe { ((*envelope).table.start)(&raw mut (*envelope).payload, cell, scratch, cx) }
     }
 }
 
 impl Drop for Envelope {
     fn drop(&mut self) {
-        // SAFETY: V-1. If the value had been taken, the envelope would have been forgotten instead of dropped.
+        // SAFETY: EV-1. If the value had been taken, the envelope would have been forgotten instead of dropped.
         unsafe { (self.table.drop)(&raw mut self.payload) };
     }
 }
@@ -403,7 +403,7 @@ impl<A: Handler<M>, M: Message> Tables<A, M> {
         reads: A::READS,
         awaits: A::AWAITS,
         start: |payload, cell, scratch, cx| {
-            // SAFETY: V-1 for the value, `Envelope::start` for the cell.
+            // SAFETY: EV-1 for the value, `Envelope::start` for the cell.
             unsafe { Cell::<A>::start_handler::<M>(cell, take::<M>(payload), scratch, cx) }
         },
         ..Unaddressed::<M>::TELL
@@ -414,7 +414,7 @@ impl<A: Handler<M>, M: Message> Tables<A, M> {
         reads: A::READS,
         awaits: A::AWAITS,
         start: |payload, cell, scratch, cx| {
-            // SAFETY: V-1 for the value, `Envelope::start` for the cell.
+            // SAFETY: EV-1 for the value, `Envelope::start` for the cell.
             unsafe {
                 let AskPayload { message, handle } = take::<AskPayload<M>>(payload);
                 Cell::<A>::expect_reply(cell, handle);
@@ -444,28 +444,28 @@ impl<M: Message> Unaddressed<M> {
         awaits: false,
         is_builtin: M::TYPE_ID == Builtin::TYPE_ID,
         start: |payload, _, _, _| {
-            // SAFETY: V-1.
+            // SAFETY: EV-1.
             drop(unsafe { take::<M>(payload) });
             unbound(M::NAME)
         },
-        // SAFETY: V-1.
+        // SAFETY: EV-1.
         drop: |payload| drop(unsafe { take::<M>(payload) }),
-        // SAFETY: V-1.
+        // SAFETY: EV-1.
         value: |payload| unsafe { place::<M>(payload.cast_mut()) },
         handle: |_| None,
     };
     const ASK: MessageTable = MessageTable {
         is_ask: true,
         start: |payload, _, _, _| {
-            // SAFETY: V-1. Dropping the handle fails the ask.
+            // SAFETY: EV-1. Dropping the handle fails the ask.
             drop(unsafe { take::<AskPayload<M>>(payload) });
             PollStep::Done(StepEnd::Ok)
         },
-        // SAFETY: V-1.
+        // SAFETY: EV-1.
         drop: |payload| drop(unsafe { take::<AskPayload<M>>(payload) }),
-        // SAFETY: V-1.
+        // SAFETY: EV-1.
         value: |payload| unsafe { &raw const (*place::<AskPayload<M>>(payload.cast_mut())).message },
-        // SAFETY: V-1.
+        // SAFETY: EV-1.
         handle: |payload| unsafe { Some(&raw mut (*place::<AskPayload<M>>(payload)).handle) },
         ..Self::TELL
     };

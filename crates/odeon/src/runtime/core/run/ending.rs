@@ -130,7 +130,7 @@ impl RunningCell<'_> {
         if let Some(saves) = &head.saves {
             saves.hurry_sends();
             // An actor that moves also waits for its tasks before the last save.
-            self.before_hook(saves, head.kind.async_hooks.stopping || head.departs());
+            self.before_hook(saves, head.kind.async_hooks.stopping || head.is_moving_away());
             self.stop_workflow(saves);
         }
         // SAFETY: this is the cell's runner (C-1), and nothing is parked.
@@ -138,7 +138,7 @@ impl RunningCell<'_> {
         self.after(step)
     }
 
-    /// Closes the mailbox. The remaining messages go to the backend or are returned (L-2). The error is only built if it is needed.
+    /// Closes the mailbox. The remaining messages go to the backend or are returned (LF-2). The error is only built if it is needed.
     fn close_mailbox(&self, why: impl FnOnce() -> Error) {
         if self.head.inbox.lock().is_closed() {
             return;
@@ -336,7 +336,7 @@ impl RunningCell<'_> {
     }
 }
 
-/// Notifies the watchers. Notifies the parent too, unless a successor continues or the backend notifies it (L-1).
+/// Notifies the watchers. Notifies the parent too, unless a successor continues or the backend notifies it (LF-1).
 fn tell_parent_and_watchers(head: &Head, cause: ExitCause, is_final: bool) {
     let system = &head.system;
     let (remote, live) =

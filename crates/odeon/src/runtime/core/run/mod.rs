@@ -1,7 +1,7 @@
 //! The message loop and the lifecycle of an actor.
 //!
-//! - **L-1.** A parent is notified of a child's exit once, after the child's actor and context have been dropped.
-//! - **L-2.** If a cell has a record outside the core, the messages that remain in its mailbox are passed to
+//! - **LF-1.** A parent is notified of a child's exit once, after the child's actor and context have been dropped.
+//! - **LF-2.** If a cell has a record outside the core, the messages that remain in its mailbox are passed to
 //!   [`Names::stopping`](crate::runtime::backend::Names::stopping). Otherwise they are returned to their senders.
 
 mod deactivation;

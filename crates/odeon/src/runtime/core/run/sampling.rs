@@ -30,7 +30,7 @@ impl RunningCell<'_> {
         // SAFETY: guaranteed by the caller.
         let step = unsafe { self.start_handler(place) };
         if let Some(Sample { began, weight, .. }) = sample {
-            log.worked(head, WorkSample { nanos: clock::fine().saturating_sub(began), is_remote, weight });
+            log.record_work(head, WorkSample { nanos: clock::fine().saturating_sub(began), is_remote, weight });
         }
         match (sample, &step) {
             (None, _) => {}

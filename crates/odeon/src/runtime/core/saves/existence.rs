@@ -122,7 +122,7 @@ impl ActorSaves {
     #[cold]
     fn replace_placeholder(&self) {
         self.may_change_workflow();
-        self.urge();
+        self.make_save_due();
     }
 }
 

@@ -52,7 +52,7 @@ impl ActorSaves {
     /// Saves the changes of a handler at once, because its reply waits for them.
     pub(crate) fn end_strict_step(&self) {
         let mut state = self.lock();
-        state.machine.urge();
+        state.machine.make_save_due();
         self.strict_version.store(state.machine.version().0, Ordering::SeqCst);
     }
 

@@ -125,7 +125,7 @@ impl SaveMachine {
     }
 
     /// Makes the save of the changes so far due at once.
-    pub(super) const fn urge(&mut self) {
+    pub(super) const fn make_save_due(&mut self) {
         self.urgent = self.version;
         if let Phase::Dirty { is_due } = &mut self.phase {
             *is_due = true;

@@ -178,7 +178,7 @@ impl SavesState {
 
     fn next_step(&mut self, head: &Head, has_room: bool) -> Step {
         if head.saves.as_ref().is_some_and(|saves| saves.expects_stop(&head.system)) {
-            self.machine.urge();
+            self.machine.make_save_due();
         }
         match self.machine.next_step() {
             Step::Save if !has_room => self.machine.postpone(),
@@ -326,8 +326,8 @@ impl ActorSaves {
     }
 
     /// Saves the changes so far at once, also under a lazy policy. The runner then has to call [`Self::save_if_due`].
-    pub(crate) fn urge(&self) {
-        self.lock().machine.urge();
+    pub(crate) fn make_save_due(&self) {
+        self.lock().machine.make_save_due();
     }
 
     /// Returns the number of the actor's current version, and that of the latest committed one. A save contains everything that was

@@ -99,7 +99,7 @@ fn sv1_an_urgent_save_that_is_postponed_or_refused_does_not_wait_for_the_lazy_ti
     let mut machine = machine(false);
     machine.change();
     assert_eq!(machine.next_step(), Step::SetTimer(WITHIN));
-    machine.urge();
+    machine.make_save_due();
     let Step::SetTimer(delay) = machine.postpone() else { panic!("no timer is set") };
     machine.timer_expired(delay);
     assert_eq!(machine.next_step(), Step::Save);

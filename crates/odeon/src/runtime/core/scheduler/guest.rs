@@ -118,7 +118,7 @@ impl Guest {
     fn rest(&self) {
         self.seat().awake.store(false, Ordering::SeqCst);
         fence(Ordering::SeqCst);
-        // Threads that injected work have relied on this thread until now.
+        // Threads that injected work have relied on this thread until now (RN-1).
         if !self.runner.scheduler.injector.is_empty() {
             self.runner.scheduler.wake_one();
         }

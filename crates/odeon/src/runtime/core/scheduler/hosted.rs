@@ -1,7 +1,7 @@
 //! Lets the thread of a foreign event loop, such as Python's asyncio, be the only runner of a system.
 //!
 //! A hosted scheduler starts no runners or spares, and seats no guests. It wakes the event loop when a cell becomes ready, and the loop
-//! then calls [`HostedRunner::run`]. The monitor still runs, because it flushes the messages of a long handler.
+//! then calls [`HostedRunner::run`]. The monitor still runs, because it flushes the messages of a long handler (RN-4).
 
 use super::{RUNNER, Runner, Scheduler};
 use crate::clock;
@@ -100,7 +100,7 @@ impl HostedRunner {
         runner.flush();
         drop(seated);
         seat.awake.store(false, Ordering::SeqCst);
-        //
+        // RN-1.
         fence(Ordering::SeqCst);
         if runner.has_work() {
             scheduler.wake_one();

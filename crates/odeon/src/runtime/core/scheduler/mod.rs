@@ -4,17 +4,17 @@
 //! runs next on the same core. It also has a queue from which other runners can steal. All runners share one global queue, the injector.
 //! A runner without work sleeps. If work has been arriving back to back, it first polls for a moment ([`BusyPoll`]).
 //!
-//! A sleeping runner is woken when work has been waiting, rather than whenever work is queued (see `runner::relieve`). As long as a
+//! A sleeping runner is woken when work has been waiting, rather than whenever work is queued (see `runner::wake_for_backlog`). As long as a
 //! runner's turns are short, it reaches its queued cells sooner than another runner could wake up. Two runners that steal each other's
 //! cells are also slower than a single runner.
 //!
-//! - **R-1 (no lost wake).** A runner announces that it is going to sleep, and then checks for work once more. A thread that has work
+//! - **RN-1 (no lost wake).** A runner announces that it is going to sleep, and then checks for work once more. A thread that has work
 //!   publishes it, then checks whether a runner is awake, and wakes one if not. Both put a `SeqCst` fence between their two steps, so at
 //!   least one of them sees the other.
-//! - **R-2 (nobody is stuck behind a neighbour).** The cell in a runner's slot is stolen once the monitor has seen that runner stall for
+//! - **RN-2 (nobody is stuck behind a neighbour).** The cell in a runner's slot is stolen once the monitor has seen that runner stall for
 //!   a tick. A runner whose handler blocks is replaced by a spare.
-//! - **R-3 (idle is free).** When there is no work, no thread of this module runs, including the monitor.
-//! - **R-4 (nothing stays behind).** Outgoing frames that a runner's cells have queued are flushed before the runner sleeps, and after a
+//! - **RN-3 (idle is free).** When there is no work, no thread of this module runs, including the monitor.
+//! - **RN-4 (nothing stays behind).** Outgoing frames that a runner's cells have queued are flushed before the runner sleeps, and after a
 //!   few cells at the latest. If one cell blocks the runner, the monitor flushes them.
 
 mod gathering;
@@ -366,7 +366,7 @@ pub(crate) fn gathers_for(id: usize) -> bool {
     }
 }
 
-/// Schedules a flush of the messages that were just queued. Call it after queueing, if [`gathers_for`] returns `true`.
+/// Schedules a flush of the messages that were just queued (RN-4). Call it after queueing, if [`gathers_for`] returns `true`.
 pub(crate) fn flush_later() {
     // SAFETY: as above.
     match unsafe { RUNNER.get().as_ref() } {

@@ -68,7 +68,7 @@ impl Runner {
 
     /// Wakes another runner once a cell has waited long, in this runner's queue or in the injector.
     #[inline(never)]
-    fn relieve(&self) {
+    fn wake_for_backlog(&self) {
         let scheduler = &*self.scheduler;
         let mut waiting = self.waiting.get();
         let here = scheduler.here(self.seat);
@@ -145,7 +145,7 @@ impl Runner {
         // Skipped for most of the short turns that cells give one another, because it costs a tenth of such a turn.
         let is_due = self.turn_over.get() || activations.is_multiple_of(RELIEVES);
         if (is_due || self.pace.get() > LATE / RELIEVES / 4) && self.scheduler.sleeping.load(Ordering::Relaxed) > 0 {
-            self.relieve();
+            self.wake_for_backlog();
         }
         if here.hurry.load(Ordering::Relaxed) {
             here.hurry.store(false, Ordering::Relaxed);

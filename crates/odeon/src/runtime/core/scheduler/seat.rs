@@ -38,7 +38,7 @@ pub(crate) struct RunnerSeat {
     pub(super) awake: AtomicBool,
     /// A guest sits there who goes back to wait for work from outside (GU-2).
     pub(super) brings: AtomicBool,
-    /// Whether the runner's cells have queued messages that are not flushed yet.
+    /// Whether the runner's cells have queued messages that are not flushed yet (RN-4).
     pub(super) unsent: AtomicBool,
     pub(super) taken: AtomicBool,
     pub(super) thread: Mutex<Option<Thread>>,

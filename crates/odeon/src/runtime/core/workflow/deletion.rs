@@ -96,7 +96,7 @@ impl Workflow<'_> {
         if !self.state.record.is_deleting {
             self.state.begin_deletion(self.head.system.clock.now());
             self.saves.may_change();
-            self.saves.urge();
+            self.saves.make_save_due();
         }
     }
 }

@@ -53,7 +53,7 @@ impl Workflow<'_> {
         let must_wait = needed.is_some_and(|version| version > committed)
             && (self.saves.policy.always || !self.saves.is_unsavable());
         if must_wait {
-            self.saves.urge();
+            self.saves.make_save_due();
         }
         let new = &mut self.state.new_reminders;
         let has_store_recovered = || committed > new.held_at && clock::fine() >= new.holds_until;

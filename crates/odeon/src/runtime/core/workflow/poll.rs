@@ -87,7 +87,7 @@ impl Workflow<'_> {
         let now = self.head.system.clock.monotonic();
         if self.state.housekeeping.take_if(|(_, at)| *at <= now).is_some() {
             self.saves.may_change();
-            self.saves.urge();
+            self.saves.make_save_due();
         }
         let record = &self.state.record;
         if record.is_deleting && !record.has_unfinished_work() {

@@ -171,7 +171,7 @@ impl Workflow<'_> {
 
     /// Sends an outcome once the changes so far are committed, and makes sure that this happens at once.
     pub(super) fn answer_after_commit(&self, asker: ReplyHandle, outcome: Result<WorkflowReply>) {
-        self.saves.urge();
+        self.saves.make_save_due();
         self.saves.owe(Box::new(move |unsaved| match unsaved.map_or(outcome, Err) {
             Ok(reply) => answer(asker, reply),
             Err(error) => asker.fail(error),

@@ -210,7 +210,7 @@ impl Workflow<'_> {
             }
             Err(error) => {
                 self.fail_reminder(key, reminder, &error.text());
-                self.saves.urge();
+                self.saves.make_save_due();
                 None
             }
         }
@@ -277,7 +277,7 @@ impl Workflow<'_> {
 
     /// Counts a returned delivery, and shows it as a dead letter.
     pub(super) fn publish_returned(&self, returned: &Returned) {
-        self.head.system.tell_of(&MessageOrigin::of(Some(self.head.serial), false), returned);
+        self.head.system.publish_dead_letter(&MessageOrigin::of(Some(self.head.serial), false), returned);
         self.head.system.count_dead(returned);
     }
 

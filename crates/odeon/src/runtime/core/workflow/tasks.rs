@@ -187,7 +187,7 @@ impl Workflow<'_> {
         if tasks::next_retry(&state.record).is_some_and(|retry| retry <= now) {
             self.saves.may_change();
             state.tasks.activate_due(&mut state.record, now, self.saves.versions().0);
-            self.saves.urge();
+            self.saves.make_save_due();
         }
     }
 
@@ -258,7 +258,7 @@ impl Workflow<'_> {
             }
             Err(error) => {
                 self.put_task_back(ended, &error.text());
-                self.saves.urge();
+                self.saves.make_save_due();
                 None
             }
         }

@@ -55,7 +55,7 @@ impl Workflow<'_> {
 
     fn save_now(&self) {
         self.saves.may_change();
-        self.saves.urge();
+        self.saves.make_save_due();
     }
 
     /// Asks the agent to watch this actor if it needs an operator. That is repeated, because the agent may have restarted.

@@ -172,7 +172,7 @@ impl<T: Schema + Send + 'static> Serialize for ReplyStream<T> {
         match (&self.source, &self.failure) {
             (_, Some(error)) => Err(S::Error::custom(error)),
             (Some(source), None) if self.keep_alive.is_none() => {
-                self.is_sent.fetch_or(!current::is_looking(), Ordering::Relaxed);
+                self.is_sent.fetch_or(!current::is_inspecting(), Ordering::Relaxed);
                 source.serialize(serializer)
             }
             _ => Err(S::Error::custom("a stream cannot be passed on after it has been read")),

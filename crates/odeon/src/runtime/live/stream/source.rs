@@ -56,7 +56,7 @@ impl<T: Schema + Send + 'static> StreamSender<T> {
     pub async fn send(&self, item: T) -> Result {
         let cancelled = || Error::ActorStopped { text: "the stream was cancelled".to_owned(), may_have_run: false };
         let bytes =
-            crate::runtime::core::current::looking(|| serialize_with_flavor(&item, Size::default())).unwrap_or(0);
+            crate::runtime::core::current::inspecting(|| serialize_with_flavor(&item, Size::default())).unwrap_or(0);
         let share = bytes.clamp(STREAM_BYTES / STREAM_ITEMS, STREAM_BYTES) as u32;
         let permit = self.room.clone().acquire_many_owned(share).await.map_err(|_| cancelled())?;
         self.items.try_send(Produced::Item(item, permit)).map_err(|_| cancelled())

@@ -133,7 +133,7 @@ impl TopicHub {
         table: &'static MessageTable,
     ) -> Result {
         check_topic(topic).map_err(Error::Unsupported)?;
-        let (body, postcard_bytes) = current::looking(|| encode(message, table))?;
+        let (body, postcard_bytes) = current::inspecting(|| encode(message, table))?;
         sends::publish(OutgoingPublication {
             system: system.clone(),
             topic: topic.clone(),

@@ -1,7 +1,7 @@
 //! The watcher's side of a watch, which keeps an ask open at the target until it learns that the target has exited.
 //!
-//! - **W-1.** Only a reply or a definite refusal ends a watch. After any other failure, the ask is repeated.
-//! - **W-2.** Each ask expires, so a target forgets the watchers that are gone. The next ask is sent before the previous one expires.
+//! - **WA-1.** Only a reply or a definite refusal ends a watch. After any other failure, the ask is repeated.
+//! - **WA-2.** Each ask expires, so a target forgets the watchers that are gone. The next ask is sent before the previous one expires.
 
 use super::{
     notice::Notice,

@@ -174,7 +174,7 @@ fn add(head: &Head, waiting: Waiting) {
 #[cold]
 pub(crate) fn notify(head: &Head, Watchers(mut watchers): Watchers, cause: &ExitCause) {
     let cause = match cause {
-        ExitCause::Stopped if head.departs() => ExitCause::Moved,
+        ExitCause::Stopped if head.is_moving_away() => ExitCause::Moved,
         ExitCause::Killed if head.kind.name == INBOX_TYPE => ExitCause::Stopped,
         cause => cause.clone(),
     };

@@ -146,7 +146,7 @@ impl ActorSaves {
 
     /// Returns a function that tells whether the items which are now waiting for a commit or for room have left.
     pub(crate) fn watch_sends(self: &Arc<Self>) -> Option<impl Fn() -> bool + use<>> {
-        let ticket = self.lock().sends.as_mut().filter(|sends| !sends.queue.is_empty())?.queue.hasten(Version::ALL);
+        let ticket = self.lock().sends.as_mut().filter(|sends| !sends.queue.is_empty())?.queue.release_by(Version::ALL);
         let saves = self.clone();
         Some(move || saves.lock().sends.as_ref().is_none_or(|sends| sends.queue.has_sent(ticket)))
     }

@@ -121,7 +121,7 @@ impl<T> SendQueue<T> {
     }
 
     /// Lets the sealed items leave once `version` is committed, at the latest. Returns the ticket for them.
-    pub(super) fn hasten(&mut self, version: Version) -> Ticket {
+    pub(super) fn release_by(&mut self, version: Version) -> Ticket {
         let mut last = self.sending;
         for entry in &mut self.entries {
             if let Some(needs) = &mut entry.needs {
@@ -225,7 +225,7 @@ mod tests {
         let mut queue = SendQueue::default();
         queue.push('t', 0, Some(Version(5)));
         queue.push('a', 0, None);
-        let ticket = queue.hasten(Version(4));
+        let ticket = queue.release_by(Version(4));
         assert_eq!(queue.next_needs(), Some(Version(4)));
         let entry = queue.take().unwrap();
         assert!(!queue.has_sent(ticket));

@@ -97,7 +97,7 @@ pub(crate) fn push_held(
 /// Returns the size of a message. It fails now if it could not be sent to another process later.
 fn checked_size(to: &RawRef, envelope: &Envelope) -> Result<usize> {
     let measure = |buffer: &mut Vec<u8>| envelope.value().write_up_to(Codec::Postcard, 0, buffer);
-    match current::looking(|| wire::with_memory(measure)) {
+    match current::inspecting(|| wire::with_memory(measure)) {
         size if to.is_local_cell() => Ok(size.unwrap_or_default()),
         Ok(bytes) if bytes > BODY_BYTES_MAX => {
             let text = format!("{} is {bytes} bytes, but the limit is {BODY_BYTES_MAX}", envelope.table().name);
@@ -267,7 +267,7 @@ impl<'a> Sender<'a> {
             if self.role == SenderRole::Handler {
                 sends.queue.seal(needs);
             }
-            sends.queue.hasten(needs)
+            sends.queue.release_by(needs)
         });
         // Waking the waiters without any progress would make two waiting tasks wake each other forever.
         let next = state
