@@ -52,7 +52,7 @@
 // The macros generate `::odeon::…` paths, which must also resolve inside this crate.
 extern crate self as odeon;
 
-// The layers, from the bottom. `tests/layers.rs` checks that each module imports only from the layers below it.
+// The layers, from the bottom. `tests/lints/layers.rs` checks that each module imports only from the layers below it.
 mod clock;
 mod error;
 
