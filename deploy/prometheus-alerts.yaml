@@ -1,4 +1,4 @@
-# Alert rules for Odeon. They expect the job name `odeon`, and docs/metrics.md explains them.
+# Alert rules for Odeon. They expect the job name `odeon`, and docs/monitoring.md explains them.
 groups:
   - name: odeon
     rules:

@@ -122,7 +122,7 @@ mod book {
     struct Readme;
     #[doc = include_str!("../../../docs/messaging.md")]
     struct Messaging;
-    #[doc = include_str!("../../../docs/tutorial.md")]
+    #[doc = include_str!("../../../docs/start.md")]
     struct Tutorial;
     #[doc = include_str!("../../../docs/designing.md")]
     struct Designing;
@@ -144,7 +144,7 @@ mod book {
     #[doc = include_str!("../../../docs/life-cycle.md")]
     struct LifeCycle;
     #[cfg(feature = "remote")]
-    #[doc = include_str!("../../../docs/remote.md")]
+    #[doc = include_str!("../../../docs/access.md")]
     struct Remote;
     #[doc = include_str!("../../../docs/testing-your-actors.md")]
     struct TestingYourActors;

@@ -1,4 +1,4 @@
-//! Stores the states of durable actors in Postgres instead of on the voters' disks. See `docs/postgres.md`.
+//! Stores the states of durable actors in Postgres instead of on the voters' disks. See `docs/storage.md`.
 //!
 //! ```text
 //! batch, due, census, backup the statements for saves and loads, the due index, metrics, and backups
