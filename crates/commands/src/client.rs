@@ -192,7 +192,8 @@ impl AgentClient {
     /// Does the same as [`Self::ask`], with an idempotency key if there is one. The reply may be a stream.
     pub(crate) async fn ask_with_key(
         &self,
-        (target, key): (&Address, Option<&str>),
+        target: &Address,
+        key: Option<&str>,
         message: &str,
         fields: &str,
         wait: Duration,

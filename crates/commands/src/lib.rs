@@ -124,8 +124,8 @@ async fn dispatch(cli: Cli) -> CommandOutcome {
             state::adopt_database(&store, json).await
         }
         Command::Deploy(args) => {
-            let program = args.name_and_path().map_err(CommandFailure::usage)?;
-            deploy::deploy(&system(&global).await?, program, *args, json).await
+            let (name, path) = args.name_and_path().map_err(CommandFailure::usage)?;
+            deploy::deploy(&system(&global).await?, name, path, *args, json).await
         }
         Command::Rollback { name, to, rollout } => {
             deploy::rollback(&system(&global).await?, name, to, &rollout, json).await

@@ -30,7 +30,8 @@ const CANARY_TRIAL: Duration = Duration::from_secs(10);
 
 pub(crate) async fn deploy(
     system: &System,
-    (name, path): (String, PathBuf),
+    name: String,
+    path: PathBuf,
     args: DeployArgs,
     as_json: bool,
 ) -> CommandOutcome {

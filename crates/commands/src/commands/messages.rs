@@ -35,8 +35,7 @@ pub(crate) async fn ask(client: &AgentClient, args: AskArgs) -> CommandOutcome {
     let target = address(&args.target)?;
     let json = fields.as_deref().unwrap_or("null");
     let target = if args.existing { target.existing() } else { target };
-    let reply =
-        client.ask_with_key((&target, args.idempotency_key.as_deref()), &args.message, json, args.timeout).await;
+    let reply = client.ask_with_key(&target, args.idempotency_key.as_deref(), &args.message, json, args.timeout).await;
     let explain = |failure| if fields.is_none() { explain_missing_fields(failure, &args.message) } else { failure };
     match reply.map_err(explain)? {
         JsonAnswer::Value(json) => output::line(json),
