@@ -2,12 +2,10 @@
 //! reach HTTP clients, dead letters or Rust callers.
 
 use crate::error::Error;
-
-/// Precedes the traceback in the body of a failure frame. It never occurs in UTF-8, so a reader of texts takes the frame's short text instead.
-const SEPARATOR: u8 = 0xff;
+use serde::{Deserialize, Serialize};
 
 /// The equivalent of [`Error::Handler`] with a traceback. It is wrapped in [`Error::Other`].
-#[derive(Debug, thiserror::Error)]
+#[derive(Debug, Serialize, Deserialize, thiserror::Error)]
 #[error("{text}")]
 pub struct TracedFailure {
     /// The text of the error.
@@ -21,17 +19,5 @@ impl TracedFailure {
     #[must_use]
     pub fn of(error: &Error) -> Option<&Self> {
         if let Error::Other(inner) = error { inner.downcast_ref() } else { None }
-    }
-
-    /// Returns the body of its failure frame.
-    pub(crate) fn to_body(&self) -> Vec<u8> {
-        [self.text.as_bytes(), &[SEPARATOR], self.traceback.as_bytes()].concat()
-    }
-
-    /// Reads the body of a failure frame, if that has a traceback.
-    pub(crate) fn from_body(body: &[u8]) -> Option<Self> {
-        let at = body.iter().position(|byte| *byte == SEPARATOR)?;
-        let [text, traceback] = [&body[..at], &body[at + 1..]].map(|part| String::from_utf8_lossy(part).into_owned());
-        Some(Self { text, traceback })
     }
 }

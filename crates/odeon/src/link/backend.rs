@@ -20,7 +20,7 @@ use odeon_protocol::{
     control::{self, FromAgent, Placed, Refusal, Spec, ToAgent, Value},
     erase::boxed,
     frame::{self, Class, Extension, Frame, Header, Kind, flags},
-    limits::{BODY_BYTES_MAX, EXTENSION_TEXT_BYTES_MAX},
+    limits::BODY_BYTES_MAX,
     operator::OperatorCommand,
     state::{SaveId, StateBytes, StateSave, unhex},
     table::{PageReply, PageRequest},
@@ -57,12 +57,11 @@ impl Messaging for LinkBackend {
                 wire::keep(body);
             }
             Err(error) => {
-                let bits = if error.may_have_run() { flags::MAY_HAVE_RUN } else { 0 };
-                let header = Header { kind: Kind::Failure, flags: bits, ..header };
                 let text = error.text();
-                // A reader of texts would get only the short text of a frame with a traceback.
-                let is_traced = codec != frame::Codec::Json && text.len() <= EXTENSION_TEXT_BYTES_MAX;
-                let traced = TracedFailure::of(&error).filter(|_| is_traced).map(TracedFailure::to_body);
+                let traced = TracedFailure::of(&error).filter(|_| codec != frame::Codec::Json).map(control::encode);
+                let may_have_run = if error.may_have_run() { flags::MAY_HAVE_RUN } else { 0 };
+                let is_traced = if traced.is_some() { flags::TRACED } else { 0 };
+                let header = Header { kind: Kind::Failure, flags: may_have_run | is_traced, ..header };
                 let body = traced.as_deref().unwrap_or(text.as_bytes());
                 let body = body.get(..BODY_BYTES_MAX).unwrap_or(body);
                 self.0.push(&header, &[Extension::Reason { reason: error.reason(), text: &text }], body);

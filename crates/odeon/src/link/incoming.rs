@@ -29,7 +29,7 @@ use crate::{
 };
 use bytes::BytesMut;
 use odeon_protocol::{
-    Address, Direct, Reason,
+    Address, Direct, Reason, control,
     frame::{Codec, Extension, Frame, Header, Kind, UnknownFields, flags},
     planted::{self, Fault},
     ring::Ring,
@@ -353,16 +353,20 @@ fn end_by_failure(frame: &Frame) -> SentEnd {
 /// Only the ask of an interpreter gets a traceback.
 fn failure_for(slot: &dyn AnySlot, frame: &Frame) -> Error {
     let is_interpreted = slot.reply_type() == std::any::TypeId::of::<Value>();
-    TracedFailure::from_body(frame.body_slice())
-        .filter(|_| is_interpreted)
-        .map_or_else(|| error_of(frame), Error::other)
+    let traced = frame.header.has(flags::TRACED).then(|| control::decode::<TracedFailure>(frame.body_slice()));
+    match traced {
+        Some(Ok(traced)) if is_interpreted => Error::other(traced),
+        Some(Ok(traced)) => Error::Handler(traced.text),
+        _ => error_of(frame),
+    }
 }
 
 fn error_of(frame: &Frame) -> Error {
     let (reason, text) = frame.reason().unwrap_or((Reason::Protocol, "no reason was given"));
     // The text in the extension may be truncated. The body of a failure frame has the full text.
     let body = frame.body();
-    let whole = (frame.header.kind == Kind::Failure).then(|| std::str::from_utf8(&body).ok()).flatten();
+    let has_text = frame.header.kind == Kind::Failure && !frame.header.has(flags::TRACED);
+    let whole = has_text.then(|| std::str::from_utf8(&body).ok()).flatten();
     let text = whole.filter(|whole| !whole.is_empty()).unwrap_or(text);
     Error::from_wire(reason, text, frame.header.has(flags::MAY_HAVE_RUN))
 }

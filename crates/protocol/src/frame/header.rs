@@ -114,6 +114,8 @@ pub mod flags {
     pub const FENCE: u16 = 1 << 6;
     /// On a message: its flow uses [`FLOW_WINDOW`](crate::limits::FLOW_WINDOW).
     pub const WIDE: u16 = 1 << 7;
+    /// On a failure: the body is the serialized pair of its text and a traceback, instead of the text alone.
+    pub const TRACED: u16 = 1 << 7;
     /// On a greeting: the process runs an actor system, which can have inboxes.
     pub const RUNS_SYSTEM: u16 = 1 << 8;
     /// On the agent's reply to a greeting: the worker is a new version that is being checked, and does not serve yet.
