@@ -62,11 +62,6 @@ impl CommandFailure {
         let text = text.to_string();
         match FailureDetail::of(reason, &text) {
             Some(FailureDetail::NotPermitted) => Self::new(ExitStatus::Refused, text),
-            Some(FailureDetail::QuorumUnreachable) => {
-                let advice = "Start the hosts that `odeon hosts` shows as down, and free up space on any full disk. If \
-                    the hosts are permanently lost, see `odeon recover`";
-                Self::new(code, format_args!("{text}. {advice}"))
-            }
             Some(FailureDetail::NullBody) => Self::new(code, text).caused_by(Cause::NullBody),
             _ => Self::new(code, text),
         }

@@ -1,7 +1,7 @@
 //! The errors of convention (cluster) operations.
 
 use crate::{files::SecretFileError, identity::DataDirError};
-use odeon_protocol::{NodeId, Reason, control::Refusal, directory::Denied, failure_detail::QUORUM_UNREACHABLE};
+use odeon_protocol::{NodeId, Reason, control::Refusal, directory::Denied};
 use std::{net::SocketAddr, path::PathBuf};
 
 /// The message for a host whose log predates a recovery.
@@ -106,7 +106,10 @@ pub enum ConventionStartError {
 #[non_exhaustive]
 pub enum ProposeError {
     /// No quorum of the voters is reachable, or no leader was found in time.
-    #[error("{QUORUM_UNREACHABLE}")]
+    #[error(
+        "cannot reach a quorum of voters. Run `odeon doctor` to find out why. Start the hosts that are down, and free up space on \
+         any full disk. If the hosts are permanently lost, see `odeon recover`"
+    )]
     NoQuorum,
     /// The name directory refused the command.
     #[error(transparent)]

@@ -1,12 +1,10 @@
 //! Decodes the causes of failures that a [`Reason`] alone does not distinguish.
 //!
-//! The wire format has only a reason and a text. The phrases that this module
-//! looks for are therefore part of the protocol. Other code matches on a [`FailureDetail`], and does not search the text.
+//! These causes pass through `odeon::Error`, stored replies or the Raft log, which have only a reason and a text. The phrases that this
+//! module looks for are therefore part of the protocol. Other code matches on a [`FailureDetail`], and does not search the text.
 
 use crate::{Failure, Reason, access::NOT_PERMITTED, control::Refusal, rollout::KEY_REJECTED};
 
-/// The text of [`FailureDetail::QuorumUnreachable`].
-pub const QUORUM_UNREACHABLE: &str = "cannot reach a quorum of voters. Run `odeon doctor` to find out why";
 /// The words before the name of the owner in [`FailureDetail::TypeOwned`].
 pub const TYPE_OWNED: &str = "belongs to the deployment ";
 /// The words after the name of the producer in [`FailureDetail::StreamInterrupted`].
@@ -24,8 +22,6 @@ pub enum FailureDetail<'a> {
     NotPermitted,
     /// The actor type does not accept the key of the global name.
     KeyRejected,
-    /// No quorum of the voters is reachable. Other failures with [`Reason::NoQuorum`] contain their own advice.
-    QuorumUnreachable,
     /// The JSON of a message is `null`, but its type has fields.
     NullBody,
     /// A stream was aborted together with the actor that produced it.
@@ -67,7 +63,6 @@ impl<'a> FailureDetail<'a> {
                 Some(Self::Raised { summary, class, data, is_undone: classes.starts_with(UNDONE) })
             }
             Reason::StartFailed if text.contains(KEY_REJECTED) => Some(Self::KeyRejected),
-            Reason::NoQuorum if text.contains(QUORUM_UNREACHABLE) => Some(Self::QuorumUnreachable),
             Reason::ActorStopped if text.ends_with(STREAM_INTERRUPTED) => Some(Self::StreamInterrupted),
             // These words are serde's.
             _ if text.contains("invalid type: null") => Some(Self::NullBody),
@@ -103,7 +98,7 @@ mod tests {
     use super::{FailureDetail::*, *};
 
     /// Texts that agents and workers send. They are spelled out, so that a changed constant fails the test.
-    const GOLDEN: [(Reason, &str, FailureDetail<'_>); 8] = [
+    const GOLDEN: [(Reason, &str, FailureDetail<'_>); 7] = [
         (Reason::ActorStopped, "shop.feed/a stopped or moved before the stream was complete", StreamInterrupted),
         (
             Reason::Unsupported,
@@ -111,11 +106,6 @@ mod tests {
             NotPermitted,
         ),
         (Reason::StartFailed, "shop.cart/x: the key is rejected: invalid digit found in string", KeyRejected),
-        (
-            Reason::NoQuorum,
-            "c1: cannot reach a quorum of voters. Run `odeon doctor` to find out why",
-            QuorumUnreachable,
-        ),
         (Reason::Decode, "invalid type: null, expected struct Add at line 1 column 4", NullBody),
         (
             Reason::StartFailed,
@@ -143,7 +133,6 @@ mod tests {
         for (_, text, _) in GOLDEN.iter().filter(|(_, _, detail)| !matches!(detail, NullBody | TypeOwned { .. })) {
             assert_eq!(FailureDetail::of(Reason::Failed, text), None, "{text}");
         }
-        assert_eq!(FailureDetail::of(Reason::NoQuorum, "h1 is the only host that can currently vote"), None);
     }
 
     #[test]
