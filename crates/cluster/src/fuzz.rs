@@ -130,7 +130,7 @@ fn in_parts(directory: &Directory) -> Directory {
 /// Decodes the input as a whole directory, as the first part of one, and as a later part.
 fn directory_copy(bytes: &[u8]) {
     if let Ok(directory) = decode::<Directory>(bytes) {
-        // An older build's directory is encoded with the fields that it lacked, so compare values instead of bytes.
+        // The input may omit appended fields, which the encoding has, so compare values instead of bytes.
         assert_eq!(decode(&encode(&directory)), Ok(directory));
     }
     for first in [bytes, &encode(&Directory::default())] {

@@ -7,7 +7,6 @@
 //! |---|---|
 //! | [`directory`] | the state machine behind the voters' log: members, global names and tokens |
 //! | [`forming`] | when seeds without data form a new cluster |
-//! | [`upgrade`] | when a host may migrate the data of an earlier release |
 //! | [`names`] | how a host acquires, holds and releases global names |
 //! | [`rollout`] | what a deployment will change, and how each host switches to it |
 //! | [`siblings`] | the processes of one worker on one host |
@@ -77,8 +76,6 @@ pub mod tiers;
 #[cfg(feature = "agent")]
 pub mod topics;
 pub mod troupe;
-#[cfg(feature = "agent")]
-pub mod upgrade;
 #[cfg(feature = "agent")]
 pub mod voters;
 pub mod workflow;

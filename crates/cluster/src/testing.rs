@@ -7,6 +7,7 @@ use crate::states::{Condition, ReplicaReport, StateCopies};
 use odeon_protocol::{
     Boot, ConventionId, Direct, NodeId, Serial, Time,
     control::{Policy, WireCodec},
+    migrate::Revision,
 };
 use std::sync::Arc;
 
@@ -41,7 +42,7 @@ pub(crate) fn joiner(number: u64) -> Joiner {
         boot: boot(1),
         role: Role::Voter,
         witness: false,
-        level: 1,
+        revision: Revision::FIRST,
     }
 }
 

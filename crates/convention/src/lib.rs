@@ -15,6 +15,7 @@
 //! | `server` | answers the requests of other agents |
 //! | `doctor` | diagnostics |
 //! | `seeds` | forming and joining with the cluster's secret |
+//! | `migrate` | migrating a data directory |
 //! | `membership` | membership, and how hosts join |
 //! | `log` | proposals, elections, leases and the change stream |
 //! | `health` | failure detection and capabilities |
@@ -39,6 +40,7 @@ mod health;
 pub mod identity;
 mod log;
 mod membership;
+mod migrate;
 pub mod offline;
 mod orders;
 mod peers;

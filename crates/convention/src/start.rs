@@ -11,8 +11,8 @@ use crate::{
         admission::{JoinDesk, authority},
         joining,
         remote::ClientDesk,
-        upgrade,
     },
+    migrate,
     peers::connections::PeerConnections,
     probe::convention_at,
     raft::{copies::DirectoryCopies, group, leadership::LeadershipView},
@@ -104,11 +104,7 @@ pub async fn start(
     if known {
         check_join_addresses(config, &endpoint).await?;
     }
-    if data.needs_migration() {
-        upgrade::await_voters(config, &data, &belonging, &endpoint).await.map_err(|error| other(&error))?;
-        data.mark_migrated()?;
-        tracing::info!("migrating the data directory; earlier releases refuse it from now on");
-    }
+    migrate::data_directory(config, &data, &belonging, &endpoint).await?;
     let runtimes = [runtime::Handle::current(), large];
     let medium = Medium::File(data.directory_file());
     let states = Medium::File(data.states_file());

@@ -22,7 +22,7 @@ use odeon_cluster::{
     directory::{Answer, Command, Convention, Directory, Joiner, Role, Secret, Standing},
     voters::size,
 };
-use odeon_protocol::{NodeId, erase::CollectTree, migrate::LAST_LEVEL};
+use odeon_protocol::{NodeId, erase::CollectTree, migrate::Revision};
 use odeon_sys::task::{boxed, run_blocking};
 use odeon_transport::quic::ConnectionPurpose;
 use openraft::{RaftMetrics, rt::WatchReceiver};
@@ -334,7 +334,7 @@ fn founder(shared: &ConventionCore) -> Joiner {
         boot: shared.boot,
         role: Role::Voter,
         witness: shared.witness,
-        level: LAST_LEVEL,
+        revision: Revision::CURRENT,
     }
 }
 
@@ -352,7 +352,7 @@ async fn reconcile_members(shared: Arc<ConventionCore>) {
                 |directory: &Directory| directory.member(node).is_none_or(|member| member.standing == Standing::In);
             voters.contains(&node) || shared.copies.read(stays)
         });
-        // An old log may show that an earlier incarnation left, although this host has since rejoined with a token.
+        // The log may show that an earlier incarnation left, although this host has since rejoined with a token.
         let own_record =
             |directory: &Directory| directory.member(shared.me).filter(|me| me.boot == shared.boot).cloned();
         let left = shared.copies.read(own_record).map(|me| me.standing);

@@ -1,5 +1,4 @@
-//! The postcard messages that agents exchange on a control connection, in addition to those of [`odeon_protocol::peer`]. Add variants and
-//! fields only at the end, as [`odeon_protocol::level`] describes.
+//! The postcard messages that agents exchange on a control connection, in addition to those of [`odeon_protocol::peer`].
 
 use crate::{
     error::CallError,

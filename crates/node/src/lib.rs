@@ -16,6 +16,7 @@
 //! | [`recovery`], [`doctor`] | recovery from quorum loss, backup and restore, and the agent's self-check |
 //! | [`config`] | the agent's configuration |
 //! | `builds` | the executables of deployments |
+//! | `migrate` | other formats of backups, and other protocol versions |
 //! | `observe` | metrics, statistics, events, logs and the details of actors, for the whole cluster |
 
 mod agent;
@@ -33,6 +34,7 @@ pub mod fuzz;
 mod http;
 mod inner_client;
 mod links;
+mod migrate;
 mod observe;
 mod operator;
 mod questions;

@@ -13,6 +13,7 @@ use crate::{
     address::Direct,
     deployment::{DeployStep, DeploymentRecord},
     id::{Boot, ConventionId, NodeId},
+    migrate::Revision,
     replica::{ReplicaCommand, ReplicaRecord},
     rollout::{DeploymentHistory, RolloutStep},
     state::{StateCopies, StateDatabase},
@@ -55,8 +56,8 @@ pub enum Command {
         boot: Boot,
         /// The address that other agents dial from now on.
         address: String,
-        /// See [`migrate`](crate::migrate).
-        level: u16,
+        /// The revision of the directory's format that its agent writes.
+        revision: Revision,
         /// Whether it hosts no actors.
         witness: bool,
     },
@@ -132,10 +133,10 @@ pub enum Command {
         /// The grant.
         epoch: u64,
     },
-    /// It is only replayed. See [`migrate`](crate::migrate).
-    RaiseLevel {
-        /// The level.
-        level: u16,
+    /// Raises the revision of the directory's format. It occurs only in stored logs. See [`migrate`](crate::migrate).
+    RaiseRevision {
+        /// The new revision.
+        revision: Revision,
         /// The voters, which receive the log regardless of their standing.
         voters: Vec<NodeId>,
     },
@@ -330,8 +331,8 @@ pub struct Joiner {
     pub role: Role,
     /// Whether it votes but hosts no actors.
     pub witness: bool,
-    /// See [`migrate`](crate::migrate).
-    pub level: u16,
+    /// The revision of the directory's format that its agent writes.
+    pub revision: Revision,
 }
 
 /// A host (or outside client) of the convention, as the directory knows it.
@@ -357,8 +358,8 @@ pub struct Member {
     pub generation: u64,
     /// Whether it is still a member.
     pub standing: Standing,
-    /// See [`migrate`](crate::migrate).
-    pub level: u16,
+    /// The revision of the directory's format that its agent writes.
+    pub revision: Revision,
 }
 
 impl Member {
@@ -475,8 +476,8 @@ pub struct Token {
 }
 
 impl Token {
-    /// The `uses` that mark an admin's token as one for backups. The record cannot get another field. Releases up to 0.1.2 create no
-    /// such token, and refuse it.
+    /// The `uses` that mark an admin's token as one for backups. The stored record has no field for that, and no other token has
+    /// this value.
     pub const BACKUP_USES: Option<u32> = Some(0);
 
     /// Returns whether its holder may take backups. It has none of an admin's other rights.
@@ -536,8 +537,8 @@ pub enum Change {
     Token(Token),
     /// A token is gone.
     TokenGone(TokenId),
-    /// See [`migrate`](crate::migrate).
-    LevelRaised(u16),
+    /// The revision of the directory's format was raised.
+    RevisionRaised(Revision),
     /// The hosts that store the states of durable actors have changed, or are about to.
     StatesMoved(StateCopies),
     /// The database that stores the states was replaced or removed, or its mark has advanced.

@@ -15,6 +15,7 @@
 //! | `leader` | where the replicas are |
 //! | `observe` | the replicas' reports |
 //! | `cut`, [`offline`], `progress` | backups and restores |
+//! | `migrate` | the other formats of a replica's file |
 
 #![expect(missing_debug_implementations, reason = "the handles of files and connections have nothing useful to print")]
 
@@ -25,6 +26,7 @@ mod error;
 mod keeper;
 mod leader;
 mod metrics;
+mod migrate;
 mod observe;
 pub mod offline;
 mod postgres;

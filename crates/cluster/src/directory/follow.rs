@@ -71,7 +71,7 @@ impl Directory {
                 self.state.tokens.remove(id);
                 self.state.private.tokens.remove(id);
             }
-            Change::LevelRaised(level) => self.state.level = self.state.level.max(*level),
+            Change::RevisionRaised(revision) => self.state.revision = self.state.revision.max(*revision),
             Change::StateDatabase(database) => self.state.database.clone_from(database),
             Change::Deployment(name, Some(record)) => drop(self.state.deployments.insert(name.clone(), record.clone())),
             Change::Deployment(name, None) => drop(self.state.deployments.remove(name)),
@@ -81,7 +81,7 @@ impl Directory {
             Change::Replicas(record) => self.state.replicas.clone_from(record),
             Change::ArchiveOpened => self.state.has_archive = true,
             Change::EpochRaised(epoch) => self.state.epoch = self.state.epoch.max(*epoch),
-            // An unknown change would not have been decoded. No change is made until every agent supports it.
+            // An unknown change would not have been decoded.
             _ => {}
         }
     }

@@ -6,13 +6,14 @@ use super::{
 use odeon_protocol::{
     Boot, NodeId,
     limits::{DIAL_BYTES_MAX, FORMER_MEMBERS_KEPT, HOST_NAME_BYTES_MAX, HOSTS_MAX},
+    migrate::Revision,
 };
 
 /// An incarnation of a member's agent, as the agent reports it.
 pub(super) struct MemberStart<'a> {
     pub(super) boot: Boot,
     pub(super) address: &'a str,
-    pub(super) level: u16,
+    pub(super) revision: Revision,
     pub(super) witness: bool,
 }
 
@@ -47,7 +48,7 @@ impl Directory {
         if let Some(member) = known.filter(|member| member.standing == Standing::Evicted) {
             return Err(evicted(member));
         }
-        self.check_level(joiner.level)?;
+        self.check_revision(joiner.revision)?;
         match known {
             Some(member) if member.standing == Standing::In => self.admit_again(member, joiner),
             former => self.admit_by_token(former, token, joiner, now),
@@ -56,8 +57,8 @@ impl Directory {
 
     /// Admits a member that retries its join or rejoins with its old key. This does not count as a use of a token.
     fn admit_again(&self, member: &Member, joiner: &Joiner) -> Result<Decision, Denied> {
-        let Joiner { boot, address, level, witness, .. } = joiner;
-        let start = MemberStart { boot: *boot, address, level: *level, witness: *witness };
+        let Joiner { boot, address, revision, witness, .. } = joiner;
+        let start = MemberStart { boot: *boot, address, revision: *revision, witness: *witness };
         let mut changes = self.new_boot(member, &start)?;
         if member.name == joiner.name {
             let now = changed_member(&changes).unwrap_or(member).clone();
@@ -97,7 +98,7 @@ impl Directory {
             Standing::Left => return Err(Denied::NotMember(node)),
             Standing::Evicted => return Err(evicted(member)),
         }
-        self.check_level(start.level)?;
+        self.check_revision(start.revision)?;
         let changes = self.new_boot(member, start)?;
         let generation = changed_member(&changes).unwrap_or(member).generation;
         Ok(Decision { answer: Answer::Booted { generation }, changes })
@@ -105,11 +106,11 @@ impl Directory {
 
     /// Returns the changes for a member's incarnation. There are none if it is already known.
     fn new_boot(&self, member: &Member, start: &MemberStart<'_>) -> Result<Vec<Change>, Denied> {
-        let MemberStart { boot, address, level, witness } = *start;
+        let MemberStart { boot, address, revision, witness } = *start;
         if boot < member.boot || (boot == member.boot && member.dead) {
             return Err(Denied::BootOver { node: member.node, boot });
         }
-        let now = Member { boot, dead: false, address: address.to_owned(), level, witness, ..member.clone() };
+        let now = Member { boot, dead: false, address: address.to_owned(), revision, witness, ..member.clone() };
         Ok(match boot > member.boot {
             true => self.take_names(now),
             false if now == *member => Vec::new(),
@@ -226,7 +227,7 @@ pub(super) fn new_member(joiner: &Joiner) -> Member {
         dead: false,
         generation: 1,
         standing: Standing::In,
-        level: joiner.level,
+        revision: joiner.revision,
     }
 }
 

@@ -20,7 +20,7 @@ mod deployments;
 mod follow;
 mod history;
 mod members;
-mod migrate;
+pub mod migrate;
 mod names;
 mod parts;
 mod recovery;
@@ -49,6 +49,7 @@ use odeon_protocol::{
     appended::added as read_added,
     deployment::DeploymentRecord,
     limits::DRAIN_NAMES_SHOWN,
+    migrate::Revision,
     replica::ReplicaRecord,
     rollout::DeploymentHistory,
     state::{StateCopies, StateDatabase},
@@ -71,8 +72,8 @@ pub struct Directory {
 
 #[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 struct DirectoryState {
-    /// See `migrate`.
-    level: u16,
+    /// The revision of the format. See [`migrate`].
+    revision: Revision,
     version: u64,
     epoch: u64,
     convention: Option<Convention>,
@@ -162,8 +163,8 @@ impl Directory {
             Command::Found { convention, founder, .. } => self.found(convention, founder),
             _ if self.state.convention.is_none() => Err(Denied::NotFounded),
             Command::Admit { token, joiner, now } => self.admit(*token, joiner, *now),
-            Command::BootStarted { node, boot, address, level, witness } => {
-                self.boot_started(*node, &MemberStart { boot: *boot, address, level: *level, witness: *witness })
+            Command::BootStarted { node, boot, address, revision, witness } => {
+                self.boot_started(*node, &MemberStart { boot: *boot, address, revision: *revision, witness: *witness })
             }
             Command::Leave { node } => self.leave(*node),
             Command::Evict { node } => self.evict(*node),
@@ -179,7 +180,7 @@ impl Directory {
             Command::HostDead { node, boot } => Ok(self.host_dead(*node, *boot)),
             Command::GivenUp { name, epoch } => Ok(self.given_up(name, *epoch)),
             Command::HandOver { name, epoch, to } => Ok(self.hand_over(name, *epoch, *to)),
-            Command::RaiseLevel { level, voters } => self.raise_level(*level, voters),
+            Command::RaiseRevision { revision, voters } => self.raise_revision(*revision, voters),
             Command::Forget { name, epoch } => Ok(self.forget(name, *epoch)),
             Command::KeepStates { number, on } => self.keep_states(*number, on),
             Command::KeepStatesIn { database, adopts } => self.keep_states_in(database.as_ref(), *adopts),

@@ -1,7 +1,6 @@
-//! Which store keeps the states of durable actors, and the commands that moved its replicas before `replicas` existed.
+//! Which store keeps the states of durable actors, and the moves of a replica set that is not managed yet.
 //!
-//! Those commands remain in the logs of release 0.1.1. Under them, a move finishes when
-//! every member of the new set has reported.
+//! Such a move finishes when every member of the new set has reported. `replicas` has the commands of a managed set.
 
 use super::{Change, Decision, Denied, Directory, Role, Standing, names::check_size};
 use odeon_protocol::{
@@ -173,14 +172,14 @@ mod tests {
     }
 
     #[test]
-    fn a_directory_of_an_older_build_is_readable_and_has_no_replicas() {
+    fn a_directory_without_its_appended_fields_is_readable_and_has_no_replicas() {
         let mut directory = four_voters();
         let bytes = postcard::to_stdvec(&directory).unwrap();
         let added =
             (StateCopies::default(), None::<StateDatabase>, directory.deployments(), directory.replicas().record);
         let nothing = postcard::to_stdvec(&added).unwrap();
-        let older = &bytes[..bytes.len() - nothing.len()];
-        assert_eq!(postcard::from_bytes::<Directory>(older).unwrap(), directory);
+        let shorter = &bytes[..bytes.len() - nothing.len()];
+        assert_eq!(postcard::from_bytes::<Directory>(shorter).unwrap(), directory);
         directory.apply(&Command::KeepStates { number: 0, on: Vec::new() });
         let bytes = postcard::to_stdvec(&directory).unwrap();
         assert_eq!(postcard::from_bytes::<Directory>(&bytes).unwrap().state_copies().number, 1);

@@ -144,7 +144,13 @@ fn the_last_host_that_may_vote_stays_while_others_do() {
     answer(&mut directory, admit(8, joiner(3)));
     answer(&mut directory, Command::HostDead { node: node(3), boot: boot(1) });
     assert_eq!(directory.may_leave(node(1)), Err(only), "a dead host votes for nothing");
-    let back = Command::BootStarted { node: node(3), boot: boot(2), address: String::new(), level: 1, witness: true };
+    let back = Command::BootStarted {
+        node: node(3),
+        boot: boot(2),
+        address: String::new(),
+        revision: Revision::FIRST,
+        witness: true,
+    };
     answer(&mut directory, back);
     assert!(directory.member(node(3)).unwrap().witness, "as it was started last");
     assert_eq!(answer(&mut directory, Command::Leave { node: node(1) }), Answer::Done);
@@ -360,8 +366,13 @@ fn a_lost_lease_unplaces_names_and_fences_claims_in_flight() {
 fn a_new_incarnation_ends_the_old_one_and_unplaces_its_names() {
     let mut directory = three();
     granted(answer(&mut directory, claim(1, "a", 2, 0)));
-    let started =
-        |boot| Command::BootStarted { node: node(2), boot, address: "h2:7400".to_owned(), level: 1, witness: false };
+    let started = |boot| Command::BootStarted {
+        node: node(2),
+        boot,
+        address: "h2:7400".to_owned(),
+        revision: Revision::FIRST,
+        witness: false,
+    };
     assert_eq!(answer(&mut directory, started(boot(2))), Answer::Booted { generation: 2 });
     assert_eq!(directory.unplaced().count(), 1);
     assert_eq!(answer(&mut directory, started(boot(2))), Answer::Booted { generation: 2 }, "repeated");
@@ -378,9 +389,21 @@ fn a_dead_incarnation_cannot_hold_names_but_a_new_one_can() {
     answer(&mut directory, Command::HostDead { node: node(2), boot: boot(1) });
     assert_eq!(directory.unplaced().count(), 1);
     assert!(matches!(denied(answer(&mut directory, claim(2, "b", 2, 0))), Denied::BootOver { .. }));
-    let again = Command::BootStarted { node: node(2), boot: boot(1), address: String::new(), level: 1, witness: false };
+    let again = Command::BootStarted {
+        node: node(2),
+        boot: boot(1),
+        address: String::new(),
+        revision: Revision::FIRST,
+        witness: false,
+    };
     assert!(matches!(denied(answer(&mut directory, again)), Denied::BootOver { .. }));
-    let next = Command::BootStarted { node: node(2), boot: boot(2), address: String::new(), level: 1, witness: false };
+    let next = Command::BootStarted {
+        node: node(2),
+        boot: boot(2),
+        address: String::new(),
+        revision: Revision::FIRST,
+        witness: false,
+    };
     assert!(matches!(answer(&mut directory, next), Answer::Booted { .. }));
     assert!(directory.member(node(2)).unwrap().hosts_actors());
 }
@@ -493,16 +516,16 @@ fn command() -> impl Strategy<Value = Command> {
             .prop_map(|(name, epoch, dormant)| Command::Released { name: named(name), epoch, dormant }),
         1 => (host.clone(), 1..4u64).prop_map(|(host, generation)| Command::LeaseLost { node: node(host), generation }),
         1 => (host.clone(), 1..3u64).prop_map(|(host, number)| Command::HostDead { node: node(host), boot: boot(number) }),
-        2 => (host.clone(), 1..4u64, 1..4u16).prop_map(|(host, number, level)| Command::BootStarted {
+        2 => (host.clone(), 1..4u64, 1..4u16).prop_map(|(host, number, revision)| Command::BootStarted {
             node: node(host),
             boot: boot(number),
             address: format!("h{host}:{number}"),
-            level,
+            revision: Revision(revision),
             witness: number == 3,
         }),
         1 => (host.clone(), 1..4u64).prop_map(|(host, number)| admit(1, Joiner { boot: boot(number), ..joiner(host) })),
-        1 => (2..4u16, prop::collection::vec(host.clone(), 0..3)).prop_map(|(level, voters)| Command::RaiseLevel {
-            level,
+        1 => (2..4u16, prop::collection::vec(host.clone(), 0..3)).prop_map(|(revision, voters)| Command::RaiseRevision {
+            revision: Revision(revision),
             voters: voters.into_iter().map(node).collect(),
         }),
         1 => host.clone().prop_map(|host| Command::Leave { node: node(host) }),

@@ -5,6 +5,7 @@ use crate::{
     voters,
 };
 use odeon_protocol::directory::{Role, Secret};
+use odeon_protocol::migrate::Revision;
 
 const MS: Duration = Duration::from_millis(1);
 
@@ -181,7 +182,7 @@ fn a_new_incarnation_starts_over() {
         node: node(2),
         boot: boot(2),
         address: String::new(),
-        level: 1,
+        revision: Revision::FIRST,
         witness: false,
     });
     assert_eq!(leases.expired(&directory, at(29_000)), []);

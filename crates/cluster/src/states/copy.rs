@@ -55,7 +55,7 @@ impl CopyRecord {
     }
 
     /// Returns this record's share of a range's digest. Unlike a replica's digest, that covers tombstones and promises too. Replicas compare
-    /// digests across releases, so this function must not change.
+    /// digests during a rolling upgrade, so this function must not change.
     #[must_use]
     pub const fn digest(&self, name: &str) -> u64 {
         // A promise that a save has caught up with has no effect, and a slow replica may never have received it.
@@ -146,8 +146,8 @@ pub trait StateTable {
     }
 }
 
-/// Returns one state's share of a replica's digest, which is the wrapping sum over all its states. Replicas compare digests across
-/// releases, so this function must not change.
+/// Returns one state's share of a replica's digest, which is the wrapping sum over all its states. Replicas compare digests during a
+/// rolling upgrade, so this function must not change.
 #[must_use]
 pub const fn digest_of(name: &str, id: SaveId) -> u64 {
     mix(mix(mix(fnv1a(name)) ^ id.epoch) ^ id.number)

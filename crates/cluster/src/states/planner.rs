@@ -86,7 +86,7 @@ impl ReplicaPlanner {
     /// Returns the command that moves the replicas to the chosen hosts, unless they are there or on their way.
     #[must_use]
     pub fn command(view: &ReplicaView, chosen: Vec<NodeId>) -> Option<ReplicaCommand> {
-        // The first move after an upgrade also repairs the replicas that the previous release left behind.
+        // A set that is not managed yet moves even to the same hosts, which makes it managed and repairs its replicas.
         let is_due = target(view) != chosen || !view.record.is_managed;
         (is_due && !chosen.is_empty()).then_some(ReplicaCommand::Move { number: view.copies.number, to: chosen })
     }

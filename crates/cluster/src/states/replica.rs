@@ -182,7 +182,7 @@ impl ReplicaMark {
                 (true, _) => {
                     return Duty::Propose(Command::Replicas(ReplicaCommand::Fence { node: me, number: *number }));
                 }
-                // An older leader raises the number only for a move.
+                // Only a move raises the number of a set that is not managed yet.
                 (false, true) => return Duty::Propose(Command::KeepStates { number: *number, on: now.clone() }),
                 (false, false) if !is_awaited => return Duty::Wait,
                 (false, false) => {}
@@ -315,7 +315,7 @@ mod tests {
         let fence = Command::Replicas(ReplicaCommand::Fence { node: node(1), number: 1 });
         assert_eq!(mark(Lost).duty(&view, node(1), Opening { number: 1, watermark: 0 }), Duty::Propose(fence));
         view.record = ReplicaRecord::default();
-        let old_command = Command::KeepStates { number: 1, on: view.copies.now.clone() };
-        assert_eq!(mark(Lost).duty(&view, node(1), Opening { number: 1, watermark: 0 }), Duty::Propose(old_command));
+        let move_in_place = Command::KeepStates { number: 1, on: view.copies.now.clone() };
+        assert_eq!(mark(Lost).duty(&view, node(1), Opening { number: 1, watermark: 0 }), Duty::Propose(move_in_place));
     }
 }

@@ -14,7 +14,7 @@ use std::{sync::Arc, time::Duration};
 const LATE_AFTER: Duration = Duration::from_secs(6);
 /// Even half of it lets a worker run for long enough that its agent resets the backoff of its restarts.
 const DELAY: Duration = Duration::from_secs(5);
-/// The `retry_at` of a reminder whose attempt has begun. Release 0.1.2 takes it for a time in the past.
+/// The `retry_at` of a reminder whose attempt has begun. As a time it is in the past, so the reminder stays due.
 const ATTEMPT_BEGUN: UnixMillis = 1;
 
 pub(super) fn is_late(since: UnixMillis, now: UnixMillis) -> bool {

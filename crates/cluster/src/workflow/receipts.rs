@@ -18,7 +18,7 @@ use std::{
 
 /// The size of a receipt without its texts, roughly.
 const RECEIPT_BYTES: usize = 20;
-/// Up to this many receipts are not merged into marks, because workers of release 0.1.2 do not know marks.
+/// Receipts are merged into marks only when there are more than this.
 const UNMERGED_MAX: usize = 256;
 /// The minimum time between two scans for expired receipts.
 const SCAN_INTERVAL_MILLIS: u64 = 1000;

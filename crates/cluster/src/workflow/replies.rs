@@ -12,7 +12,7 @@ const REPLY_BYTES: usize = 30;
 /// Identifies a message by two hashes of 32 bits each. Two messages are the same if either hash is equal.
 ///
 /// - The upper half is that of the bytes. It matches an exact repeat even if a deployment has changed how those bytes are read, or if
-///   reading them fills in a random default. Releases before 0.2.0 used all 64 bits for this hash.
+///   reading them fills in a random default. A stored hash may also consist of all 64 bits of this hash.
 /// - The lower half is that of the value. It matches an equal message with other bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MessageHash(pub u64);
@@ -77,7 +77,7 @@ pub fn admit(record: &mut WorkflowRecord, key: &str, message: MessageHash, now: 
 
 /// Returns the spelling under which a key from HTTP is stored. The header's standard form is `"abc"`, but many clients send `abc`.
 ///
-/// The agent does not remove the quotes, because earlier releases have stored them, and a repeat after an upgrade must still match.
+/// The agent does not remove the quotes, because stored keys may have them, and a repeat must match such a key.
 #[must_use]
 pub fn stored_spelling(record: &WorkflowRecord, key: Arc<str>) -> Arc<str> {
     let quote = |plain: &str| format!("\"{}\"", plain.replace('\\', r"\\").replace('"', r#"\""#));
@@ -151,11 +151,11 @@ mod tests {
         let other_bytes = 0x3333_3333_2222_2222;
         let mut record = WorkflowRecord::default();
         begin(&mut record, "new".into(), MessageHash::new(bytes, 5).0, 0);
-        begin(&mut record, "of an earlier release".into(), bytes, 0);
+        begin(&mut record, "only of bytes".into(), bytes, 0);
         let mut is_repeat =
             |key, bytes, value| admit(&mut record, key, MessageHash::new(bytes, value), 0) != KeyAdmission::Conflict;
         assert!(is_repeat("new", bytes, 6) && is_repeat("new", other_bytes, 5) && !is_repeat("new", other_bytes, 6));
-        assert!(is_repeat("of an earlier release", bytes, 5) && !is_repeat("of an earlier release", other_bytes, 6));
+        assert!(is_repeat("only of bytes", bytes, 5) && !is_repeat("only of bytes", other_bytes, 6));
         assert_eq!(hash_of_repeat(&record, "new", bytes), Some(MessageHash::new(bytes, 5)));
         assert_eq!(hash_of_repeat(&record, "new", other_bytes), None);
     }

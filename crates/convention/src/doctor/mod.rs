@@ -172,7 +172,7 @@ async fn ask(shared: &ConventionCore, host: &HostStatus) -> HostReport {
         Err(_) => Err(format!("no reply within {ASK_TIMEOUT:?}")),
     };
     let silence = answer.as_ref().err().map(|why| explain_silence(shared, node, why));
-    let (about, clock) = answer.ok().flatten().unzip();
+    let (about, clock) = answer.ok().unzip();
     HostReport {
         asked: true,
         silence,
@@ -185,19 +185,19 @@ async fn ask(shared: &ConventionCore, host: &HostStatus) -> HostReport {
 /// Returns by how many microseconds a host's clock is ahead.
 pub(crate) async fn clock_ahead(shared: &ConventionCore, node: NodeId) -> Option<i64> {
     timeout(ASK_TIMEOUT, shared.peers.control(node)).await.ok()?.ok()?;
-    query_about(shared, node).await.ok()?.map(|(_, clock)| clock.ahead_us)
+    query_about(shared, node).await.ok().map(|(_, clock)| clock.ahead_us)
 }
 
-/// Queries a connected host for its version and clock. Returns `None` if its release does not support the request.
-async fn query_about(shared: &ConventionCore, node: NodeId) -> Result<Option<(About, ClockReport)>, String> {
+/// Queries a connected host for its version and clock.
+async fn query_about(shared: &ConventionCore, node: NodeId) -> Result<(About, ClockReport), String> {
     let begun = Instant::now();
     let before = wall();
     match shared.peers.ask_connected(node, &Request::About, ASK_TIMEOUT).await {
         Ok(ConventionReply::About(about)) => {
             let clock = clock(micros(before), about.wall, begun.elapsed());
-            Ok(Some((about, clock)))
+            Ok((about, clock))
         }
-        Ok(_) => Ok(None),
+        Ok(_) => Err("it sent an unexpected reply".to_owned()),
         Err(error) => Err(error.why()),
     }
 }

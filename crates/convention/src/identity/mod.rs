@@ -16,7 +16,7 @@
 //!   voter that forgot its vote could split the cluster.
 //! - **ID-5.** A host that has learned that its log predates a recovery of the name directory refuses to start again.
 //! - **ID-6.** A log is never reused in another cluster, because its entries would be mistaken for that cluster's entries.
-//! - **ID-7.** The record keeps the version of an earlier release until [`DataDir::mark_migrated`], so that release can still open it.
+//! - **ID-7.** The record keeps the version with which it was read until [`DataDir::mark_migrated`].
 //! - **ID-8.** The record has a checksum. If the record is lost, no new cluster is formed over the other files.
 
 mod error;
@@ -50,7 +50,7 @@ pub(crate) const WAITS: &str = "waits-for";
 pub const DIRECTORY: &str = "directory.redb";
 /// The file with the state replica.
 pub const STATES: &str = "states.redb";
-/// The format version of the record, which also marks the whole data directory. Releases up to 0.1.3 accept only version 1.
+/// The format version of the record, which also marks the whole data directory.
 const VERSION: u32 = 2;
 /// The number of hosts whose notices of a fork are kept.
 const FORKS_MAX: usize = 16;
@@ -264,13 +264,13 @@ impl DataDir {
         *self.lock.lock() = None;
     }
 
-    /// Returns whether the data directory still belongs to an earlier release.
+    /// Returns whether the data directory has yet to be migrated.
     #[must_use]
     pub fn needs_migration(&self) -> bool {
         self.record.lock().version < VERSION
     }
 
-    /// Makes earlier releases refuse the data directory. This has to precede any change that they would misread.
+    /// Gives the record the current version. This has to precede any change to the Raft log or the states.
     ///
     /// # Errors
     /// Returns `Io` for file system errors.
@@ -491,7 +491,7 @@ fn read(path: &Path) -> Result<Option<IdentityRecord>, DataDirError> {
     let Checked::<IdentityRecord> { value: record, has_checksum } =
         checked_json::from_slice(&text).map_err(|error| damaged(error.to_string()))?;
     match record.version {
-        // Version 1 had no checksum.
+        // The checksum is optional only in a record that has yet to be migrated.
         version if version != 1 && !has_checksum => Err(damaged("its checksum is missing".to_owned())),
         version if version > VERSION => Err(DataDirError::LaterVersion { path: path.to_owned(), version }),
         _ => Ok(Some(record)),

@@ -84,7 +84,7 @@ fn each_convention_finds_its_own_log() {
     let host = open(dir.path(), "one").unwrap();
     let enter = |number| host.enter(Belonging { convention: ConventionId(number), ..belonging() }).unwrap();
     let log = || fs::read_to_string(host.directory_file()).ok();
-    // An agent that predates ID-6 may have left such a log.
+    // The record does not say which cluster this log belongs to (ID-6).
     fs::write(host.directory_file(), "of a stranger").unwrap();
     enter(1);
     assert_eq!(log(), None);
@@ -112,16 +112,16 @@ fn each_convention_finds_its_own_log() {
 }
 
 #[test]
-fn an_older_record_without_recovery_fields_is_read() {
+fn a_record_without_a_checksum_and_recovery_fields_is_read() {
     let dir = tempfile::tempdir().unwrap();
     open(dir.path(), "one").unwrap().update(|kept| *kept = Some(belonging())).unwrap();
     let text = fs::read(dir.path().join(RECORD)).unwrap();
-    let mut older = checked_json::from_slice::<serde_json::Value>(&text).unwrap().value;
-    older["version"] = 1.into();
+    let mut record = checked_json::from_slice::<serde_json::Value>(&text).unwrap().value;
+    record["version"] = 1.into();
     for field in ["recovery", "recovery_proof", "superseded"] {
-        older["belonging"].as_object_mut().unwrap().remove(field).unwrap();
+        record["belonging"].as_object_mut().unwrap().remove(field).unwrap();
     }
-    fs::write(dir.path().join(RECORD), older.to_string()).unwrap();
+    fs::write(dir.path().join(RECORD), record.to_string()).unwrap();
     let kept = open(dir.path(), "one").unwrap().belonging().unwrap();
     assert_eq!((kept.recovery, kept.superseded), (0, false));
 }

@@ -67,7 +67,7 @@ pub(crate) async fn admit(shared: &ConventionCore, attempt: JoinAttempt) -> Resu
     let joiner = Joiner { address: seen_address(&joiner.address, attempt.from), ..joiner };
     let boot = joiner.boot;
     let address = joiner.address.clone();
-    let level = joiner.level;
+    let revision = joiner.revision;
     let witness = joiner.witness;
     let command = match attempt.token() {
         Some(token) => {
@@ -82,7 +82,7 @@ pub(crate) async fn admit(shared: &ConventionCore, attempt: JoinAttempt) -> Resu
         }
         None => {
             check_member(&group.machine.read().directory, &attempt)?;
-            Command::BootStarted { node: key.node(), boot, address, level, witness }
+            Command::BootStarted { node: key.node(), boot, address, revision, witness }
         }
     };
     match shared.proposals.propose(command).await {

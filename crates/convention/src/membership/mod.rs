@@ -12,4 +12,3 @@ pub(crate) mod remote;
 pub(crate) mod replacement;
 pub(crate) mod token_out;
 pub(crate) mod tokens;
-pub(crate) mod upgrade;

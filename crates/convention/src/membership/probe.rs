@@ -87,7 +87,7 @@ async fn ask(asker: &Arc<Identity>, expected: NodeId, address: &str) -> Option<(
 }
 
 /// Dials from a new port. Returns `None` if no port can be opened.
-pub(super) async fn dial(asker: &Arc<Identity>, node: NodeId, address: SocketAddr) -> Option<Result<(), DialError>> {
+pub(crate) async fn dial(asker: &Arc<Identity>, node: NodeId, address: SocketAddr) -> Option<Result<(), DialError>> {
     let own: SocketAddr = match address {
         SocketAddr::V4(_) => (Ipv4Addr::UNSPECIFIED, 0).into(),
         SocketAddr::V6(_) => (Ipv6Addr::UNSPECIFIED, 0).into(),

@@ -158,7 +158,7 @@ fn changed_by(steps: &[Arc<Delta>]) -> Option<Changed> {
             | Change::MemberGone(_)
             | Change::Token(_)
             | Change::TokenGone(_)
-            | Change::LevelRaised(_)
+            | Change::RevisionRaised(_)
             | Change::StatesMoved(_)
             | Change::Replicas(_)
             | Change::Deployment(..)

@@ -457,6 +457,7 @@ fn may_propose(from: NodeId, command: &Command) -> bool {
 mod tests {
     use super::*;
     use odeon_cluster::directory::{Secret, Token, TokenId};
+    use odeon_protocol::migrate::Revision;
 
     #[test]
     fn only_members_admit_hosts_and_only_voters_create_voter_tokens() {
@@ -471,7 +472,7 @@ mod tests {
             dead: false,
             generation: 1,
             standing,
-            level: 1,
+            revision: Revision::FIRST,
         };
         let create = |role| Command::CreateToken {
             token: Token { id: TokenId(1), role, admin: false, expires: 9, uses: None },

@@ -73,7 +73,7 @@ impl LineageCheck {
             return true;
         };
         let own = history(group, shared.me);
-        // Without a watermark, this host has acknowledged no save, and the voter may run a release that cannot answer.
+        // Without a watermark, this host has acknowledged no save, so it has nothing to protect.
         if own.watermark.is_none() {
             return true;
         }

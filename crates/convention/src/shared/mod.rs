@@ -21,7 +21,7 @@ use crate::{
     },
 };
 use odeon_cluster::directory::{Command, Role};
-use odeon_protocol::{Boot, ConventionId, NodeId, Time, migrate::LAST_LEVEL};
+use odeon_protocol::{Boot, ConventionId, NodeId, Time, migrate::Revision};
 use odeon_sys::medium::Medium;
 use odeon_transport::tls::Identity;
 use seed_checks::SeedChecks;
@@ -142,9 +142,9 @@ impl ConventionCore {
     pub(crate) fn start_at(&self, address: String) -> Command {
         let node = self.me;
         let boot = self.boot;
-        let level = LAST_LEVEL;
+        let revision = Revision::CURRENT;
         let witness = self.witness;
-        Command::BootStarted { node, boot, address, level, witness }
+        Command::BootStarted { node, boot, address, revision, witness }
     }
 
     /// Returns the address that this agent advertises. Its IP is unspecified if only the peers can observe it.

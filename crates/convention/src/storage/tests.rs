@@ -6,7 +6,7 @@ use odeon_protocol::{
     Boot, ConventionId, Direct, NodeId,
     control::{Policy, WireCodec},
     limits::LOG_BYTES,
-    migrate::LAST_LEVEL,
+    migrate::Revision,
 };
 use odeon_sys::medium::SimulatedDisk;
 use openraft::{
@@ -50,7 +50,7 @@ fn founding() -> Command {
         boot: Boot(1),
         role: Role::Voter,
         witness: false,
-        level: LAST_LEVEL,
+        revision: Revision::CURRENT,
     };
     let convention = Convention { id: ConventionId(1), ca_cert: vec![1] };
     Command::Found { convention, ca_key: Secret(b"hush".to_vec()), founder }

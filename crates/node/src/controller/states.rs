@@ -32,7 +32,7 @@ type CheckedLoad = Box<dyn FnOnce(Result<(), Refusal>) + Send>;
 /// Returns the declaration of an imported actor. An `exported` declaration of another type or key is ignored.
 fn declaration_of(name: &str, type_name: &str, exported: Option<&str>, types: &Types) -> Option<Arc<Declaration>> {
     let exported = exported.and_then(unhex).and_then(|bytes| decode::<Declaration>(&bytes).ok());
-    // An older export has no declarations. A name that starts by its key needs only its type's policy.
+    // An export may lack the declaration. A name that starts by its key needs only its type's policy.
     let derived = || {
         let spec = by_key(name).filter(|spec| !types.lacks_policy(spec))?;
         let policy = types.policy_of(&spec);

@@ -8,11 +8,10 @@
 //! Each checksum is the BLAKE3 of everything before it, so a section that is damaged, missing or out of order is detected before it is
 //! used. The first section is the directory and the last one is `End`.
 //!
-//! Format 1 had only the directory: `"odeon-backup 1\n"`, its length, its BLAKE3, and its postcard.
-//!
 //! A backup contains the authority's private key and the tokens' secrets, so only its owner may read it.
 
 use super::{Backup, BackupError};
+use crate::migrate;
 use odeon_cluster::{
     states::{StateBytes, StateSave},
     table::PageName,
@@ -28,7 +27,6 @@ use std::{
 };
 
 const HEAD: &[u8; 15] = b"odeon-backup 2\n";
-const HEAD_1: &[u8; 15] = b"odeon-backup 1\n";
 const HEAD_PREFIX: &[u8] = b"odeon-backup ";
 
 /// One part of a backup. Variants are only added at the end.
@@ -135,8 +133,8 @@ impl<R: Read> ArchiveReader<R> {
         let mut reader = Self { path: path.to_owned(), input, hasher: blake3::Hasher::new(), is_over: false };
         let not_one = |why: &str| BackupError::NotOne { path: path.to_owned(), why: why.to_owned() };
         let head = reader.read_up_to(HEAD.len() as u64)?;
-        if head == HEAD_1 {
-            return Ok((reader.read_format_1()?, reader));
+        if head == migrate::backup::HEAD {
+            return Ok((reader.read_migrated()?, reader));
         }
         if head != HEAD {
             return Err(not_one(if head.is_empty() {
@@ -175,15 +173,12 @@ impl<R: Read> ArchiveReader<R> {
         }
     }
 
-    fn read_format_1(&mut self) -> Result<Backup, BackupError> {
-        let length = self.read_length()?;
-        let checksum = self.read_exactly(32)?;
-        let body = self.read_exactly(length)?;
-        if checksum != blake3::hash(&body).as_bytes() {
-            return Err(self.damaged("its checksum does not match".to_owned()));
-        }
-        self.expect_end()?;
-        self.decode(&body)
+    /// Reads the rest of a file that has a name directory instead of sections.
+    fn read_migrated(&mut self) -> Result<Backup, BackupError> {
+        self.is_over = true;
+        let rest = self.read_up_to(migrate::backup::READ_BYTES_MAX)?;
+        let directory = migrate::backup::directory(&rest).map_err(|damage| self.damaged(damage.to_string()))?;
+        self.decode(directory)
     }
 
     fn decode<T: serde::de::DeserializeOwned>(&self, body: &[u8]) -> Result<T, BackupError> {
@@ -240,17 +235,12 @@ fn read_all(bytes: &[u8]) -> Result<(Backup, usize), BackupError> {
     Ok((backup, sections))
 }
 
-#[cfg(any(test, feature = "simulation"))]
-fn format_1(body: &[u8]) -> Vec<u8> {
-    [&HEAD_1[..], &(body.len() as u64).to_le_bytes(), blake3::hash(body).as_bytes(), body].concat()
-}
-
 /// See [`crate::fuzz`].
 #[cfg(feature = "simulation")]
 pub(crate) fn fuzz(bytes: &[u8]) {
     _ = read_all(bytes);
     _ = read_all(&[HEAD, bytes].concat());
-    _ = read_all(&format_1(bytes));
+    _ = read_all(&migrate::backup::file_with(bytes));
     _ = postcard::from_bytes::<Section>(bytes);
 }
 
@@ -305,9 +295,10 @@ mod tests {
     fn every_truncation_and_bit_flip_is_detected_in_both_formats() {
         let folder = tempfile::tempdir().unwrap();
         write(&folder.path().join("backup"), false).unwrap();
-        for bytes in
-            [fs::read(folder.path().join("backup")).unwrap(), format_1(&postcard::to_stdvec(&backup()).unwrap())]
-        {
+        for bytes in [
+            fs::read(folder.path().join("backup")).unwrap(),
+            migrate::backup::file_with(&postcard::to_stdvec(&backup()).unwrap()),
+        ] {
             read_all(&bytes).unwrap();
             assert!(read_all(&[&bytes[..], b"more"].concat()).is_err());
             for at in 0..bytes.len() {
@@ -324,7 +315,7 @@ mod tests {
         let error = |bytes: &[u8]| read_all(bytes).unwrap_err().to_string();
         assert!(error(b"hello").contains("it is not an Odeon backup"));
         assert!(error(b"odeon-backup 3\n").contains("another version"));
-        assert!(error(HEAD).contains("truncated") && error(HEAD_1).contains("truncated"));
+        assert!(error(HEAD).contains("truncated") && error(migrate::backup::HEAD).contains("truncated"));
         let missing = ArchiveReader::open(Path::new("/no/such/backup")).err().unwrap().to_string();
         assert!(missing.contains("No such file"), "{missing}");
     }

@@ -13,7 +13,7 @@ use odeon_convention::{
     offline::Beginning,
     probe,
 };
-use odeon_protocol::{Boot, migrate::LAST_LEVEL};
+use odeon_protocol::{Boot, migrate::Revision};
 use odeon_store::{PostgresUrl, StoreError};
 use odeon_sys::{clock::wall, medium::Medium};
 use odeon_transport::tls::{Authority, NodeKey, TlsError};
@@ -262,7 +262,7 @@ pub(super) fn joiner(key: &NodeKey, name: &str) -> Joiner {
         boot: Boot(0),
         role: Role::Voter,
         witness: false,
-        level: LAST_LEVEL,
+        revision: Revision::CURRENT,
     }
 }
 
@@ -301,7 +301,7 @@ pub(super) mod tests {
             boot: Boot(1),
             role: Role::Voter,
             witness: false,
-            level: LAST_LEVEL,
+            revision: Revision::CURRENT,
         };
         let roots = vec![authority.certificate().to_vec()];
         let mut directory = Directory::default();

@@ -16,7 +16,7 @@ use odeon_convention::{
     offline::{Beginning, VoterFile},
     probe,
 };
-use odeon_protocol::{NodeId, Time, migrate::LAST_LEVEL};
+use odeon_protocol::{NodeId, Time, migrate::Revision};
 use odeon_store::offline;
 use odeon_sys::{clock::now, medium::Medium};
 use odeon_transport::tls::{NodeKey, TlsError};
@@ -357,7 +357,7 @@ impl Survivor {
             boot: member.boot,
             role: member.role,
             witness: member.witness,
-            level: LAST_LEVEL,
+            revision: Revision::CURRENT,
         };
         // A superseded host's name directory does not reflect the recovery that it missed.
         let before = if self.belonging.superseded { self.kept.recovery } else { self.newest_recovery() };
@@ -414,7 +414,7 @@ mod tests {
             boot: Boot(1),
             role: Role::Voter,
             witness: false,
-            level: LAST_LEVEL,
+            revision: Revision::CURRENT,
         };
         let convention = Convention { id: ConventionId(7), ca_cert: vec![1] };
         let mut directory = Directory::default();

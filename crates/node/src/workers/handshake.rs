@@ -1,9 +1,9 @@
 //! The handshake with a new process, up to the moment at which the router takes over its link.
 
 use super::{AdmissionError, HelloAnswer, Kit, ProcessGreeting, ProcessHello, WorkerEvent, launch};
+use crate::migrate::OtherProtocol;
 use odeon_protocol::{
-    PROTOCOL_VERSION, WorkerId,
-    appended::decode_known,
+    WorkerId,
     control::{FromAgent, ToAgent, decode, encode},
     frame::{Class, Frame, Header, Kind, flags},
     limits::HELLO_WAIT,
@@ -40,27 +40,6 @@ pub(crate) enum HandshakeError {
     Write(io::Error),
     #[error("it is not reading from its socket")]
     NotReading,
-}
-
-/// The versions of a process that this agent cannot communicate with.
-#[derive(Debug, PartialEq, Eq, thiserror::Error)]
-#[error(
-    "it was built with Odeon {version} (protocol version {protocol}), but this agent runs Odeon {} (protocol version \
-     {PROTOCOL_VERSION}). Rebuild it with the agent's version of Odeon, or install that version",
-    env!("CARGO_PKG_VERSION")
-)]
-pub(crate) struct OtherProtocol {
-    protocol: u8,
-    version: String,
-}
-
-impl OtherProtocol {
-    /// Reads only the beginning of a `Hello`, which is the same in every protocol version.
-    fn of_hello(body: &[u8]) -> Option<Self> {
-        const HELLO_TAG: u8 = 0;
-        let (tag, protocol, version): (u8, u8, String) = decode_known(body).ok()?;
-        (tag == HELLO_TAG && protocol != PROTOCOL_VERSION).then_some(Self { protocol, version })
-    }
 }
 
 /// Reads a process's `Hello`, asks the controller to admit it, replies, and hands the link to the router. Runs on the router's thread,
@@ -170,15 +149,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_hello_of_another_protocol_is_recognized_whatever_follows_its_versions() {
-        let hello = |protocol| [&[0, protocol, 5][..], b"0.1.3", &[0xff; 9]].concat();
-        let expected = OtherProtocol { protocol: 1, version: "0.1.3".to_owned() };
-        assert_eq!(OtherProtocol::of_hello(&hello(1)), Some(expected));
-        assert_eq!(OtherProtocol::of_hello(&hello(PROTOCOL_VERSION)), None);
-    }
-
-    #[test]
-    fn a_refusal_has_the_form_that_every_release_reads() {
+    fn a_refusal_has_the_form_that_every_protocol_version_reads() {
         let refusal = control_frame(&FromAgent::Refused { text: "no".to_owned() });
         assert_eq!(refusal.bytes()[4], 1, "the frame version");
         assert_eq!(refusal.body_slice(), b"\x01\x02no");

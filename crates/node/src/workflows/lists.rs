@@ -23,7 +23,7 @@ const ROWS_MAX: usize = 2048;
 const POISONED_FAILURES: u32 = 4;
 /// An actor with an outbox or a rejected delivery is due within this time, also on a host whose clock is ahead.
 const OUTBOX_DUE_WITHIN: Duration = CLOCK_SKEW_MAX.saturating_add(REPORT_INTERVAL);
-/// The same for a task. A worker of release 0.1.2 postpones one for ten minutes.
+/// The same for a task. A stored state may have postponed one by up to ten minutes.
 const TASK_DUE_WITHIN: Duration = CLOCK_SKEW_MAX.saturating_add(Duration::from_secs(600));
 
 impl Workflows {

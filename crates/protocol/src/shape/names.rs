@@ -14,7 +14,7 @@ pub fn pair(written: &[ShapeField], own: &[ShapeField]) -> Vec<Option<usize>> {
     if written.len() == own.len() && written.iter().zip(own).all(|(from, to)| from.name == to.name) {
         return (0..own.len()).map(Some).collect();
     }
-    // A build of an earlier release stored a reused name twice, in the order of the fields.
+    // A stored shape may have a reused name twice, in the order of the fields.
     let is_twice = |from: &ShapeField| written.iter().filter(|field| field.name == from.name).count() > 1;
     let is_renamed =
         |field: &ShapeField| !field.aliases.is_empty() && !is_former_name(field.current_name(), field, written);

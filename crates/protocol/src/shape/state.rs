@@ -98,7 +98,7 @@ impl StateSchema {
 
     /// Returns whether the state differs from the route's earlier type in a way in which the current type does too.
     ///
-    /// The first release with `upgrade_from` saved no marker, so this is the only sign that it has converted a state. For example, the
+    /// A converted state may have no marker, and this is then the only sign of its conversion. For example, the
     /// state lacks a field that the conversion consumes, or it has a wider number than the earlier type.
     fn shows_conversion(&self, saved: &[ShapeField], route: Route) -> bool {
         let changes = |route| self.compare(saved, route).map(|found| found.changes).unwrap_or_default();
@@ -181,7 +181,7 @@ impl StateSchema {
 
     /// Returns a field of the current type that keeps an upgrade from applying, although the state has not been converted.
     ///
-    /// That happens after a version that added the field without an upgrade, and after a rollback to a worker of an earlier release.
+    /// That happens after a version that added the field without an upgrade, and after a save that has dropped the marker.
     #[must_use]
     pub fn blocks_upgrade<'a>(&self, saved: &'a [ShapeField]) -> Option<&'a str> {
         let mut routes = (0..self.upgrades.len()).map(Route::Upgrade);

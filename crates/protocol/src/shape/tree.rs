@@ -130,7 +130,7 @@ pub enum Shape {
 /// A field of a struct, or a variant of an enum.
 #[derive(Clone, Debug)]
 pub struct ShapeField {
-    /// The name under which it is stored. After a rename this is its oldest name, so that old builds find it.
+    /// The name under which it is stored. After a rename this is its oldest name, so that every version of the program finds it.
     pub name: String,
     /// Its name in the code, and then its other former names. Empty if `name` is its only name.
     pub aliases: Vec<String>,
@@ -262,7 +262,7 @@ impl Shape {
         }
     }
 
-    /// Returns the shape without aliases, which is what a build of an earlier release sees.
+    /// Returns the shape without aliases, so that every field has only its stored name.
     #[must_use]
     pub fn without_aliases(&self) -> Self {
         let mut shape = self.clone();

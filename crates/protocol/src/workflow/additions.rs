@@ -1,7 +1,7 @@
-//! Stores the parts of a record that release 0.1.2 does not have, such as the times at which its deliveries began.
+//! Stores the parts of a record that are not among its serialized fields, such as the times at which its deliveries began.
 //!
-//! They are an entry of [`WorkflowRecord::shapes`] that no value refers to. A worker of release 0.1.2 therefore reads the record, and
-//! drops the entry with its next save, so it never describes another outbox. Fields may be appended.
+//! They are an entry of [`WorkflowRecord::shapes`] that no value refers to. Every save writes that entry again, so it never describes
+//! another outbox. Fields may be appended.
 
 use super::{CancelledDeletion, DeliveryId, RejectedDelivery, UnixMillis, WorkflowRecord};
 use crate::{

@@ -3,7 +3,7 @@
 //! | module | contents |
 //! |---|---|
 //! | `record`, `task`, `unresolved` | the data that is saved with an actor's state |
-//! | `additions`, `wrapping`, `size` | the parts of that data that release 0.1.2 does not have, and its size limits |
+//! | `additions`, `wrapping`, `size` | how the remaining parts of that data are stored, and its size limits |
 //! | `overflow`, `batch` | the table with the deliveries and receipts that do not fit into a state |
 //! | `placeholder` | the keys and receipts of an actor that does not exist |
 //! | `request` | the built-in message through which other actors, clients and agents reach that data |

@@ -1,7 +1,6 @@
 //! The workflow data of one actor, and its place in a saved state.
 //!
-//! It is the value of the reserved field [`WORKFLOW_FIELD`]. Workers of earlier releases carry that field like any other that they do not
-//! know. A state without workflow data does not have the field.
+//! It is the value of the reserved field [`WORKFLOW_FIELD`]. A state without workflow data does not have the field.
 //!
 //! ```text
 //! due: u64, little-endian     when the actor has work to do, or u64::MAX. Stores index it without decoding the rest
@@ -10,8 +9,7 @@
 //! in version 2: the counts of its overflow
 //! ```
 //!
-//! Only a record with an [`Overflow`] has version 2. Release 0.1.2 refuses it, which it must, because it would miss the entries there.
-//! Version 3 marks a placeholder.
+//! Only a record with an [`Overflow`] has version 2. Version 3 marks a placeholder.
 
 use super::{CancelledDeletion, Overflow, RejectedDelivery, StoredTask, UnixMillis, additions, placeholder, wrapping};
 use crate::{

@@ -1,7 +1,6 @@
 //! Stores tasks and cron reminders as ordinary reminders with reserved messages.
 //!
-//! Release 0.1.2 can therefore read the record. Its workers have no handlers for these messages, so they keep the reminders and report
-//! them as failing. A wrapper has the fingerprint of the message inside it, so that such a worker also keeps that message's schema.
+//! A wrapper has the fingerprint of the message inside it, so the stored record refers to that message's schema.
 
 use super::{CronSchedule, Reminder, StoredMessage, StoredTask, StoredValue, WorkflowRecord};
 use crate::{

@@ -1,4 +1,4 @@
-//! `states.redb`: its tables, checkpoints, and the migration from earlier formats.
+//! `states.redb`: its tables and checkpoints.
 //!
 //! | table | key | value |
 //! |---|---|---|
@@ -8,21 +8,17 @@
 //! | `meta` | `owner` | the convention |
 //! | | `format` | 4 |
 //! | | `engine` | [`FileMeta`] |
-//! | | `mark` | no bytes. An agent of format 2 cannot decode that, so it refuses the file |
-//!
-//! Format 2 had every state in `states`, the promises in `promises`, and its mark in `mark`. Format 3 had no due index.
+//! | | `mark` | no bytes. See [`migrate`] |
 
 use super::{
     EngineError, Outcome,
     due::{DueReader, DueWriter},
     record::{Body, Entry, Head},
 };
-use odeon_cluster::states::{Condition, CopyRecord, ReplicaMark, SaveId, StateBytes, StateSave};
+use crate::migrate;
+use odeon_cluster::states::{CopyRecord, ReplicaMark, SaveId, StateBytes};
 use odeon_protocol::{ConventionId, workflow::due_of};
-use odeon_sys::{
-    clock::{random, unix_now},
-    medium::Medium,
-};
+use odeon_sys::{clock::random, medium::Medium};
 use redb::{
     CompactionMode, Database, ReadOnlyTable, ReadableDatabase, ReadableTable, Table, TableDefinition, WriteTransaction,
 };
@@ -41,7 +37,6 @@ type Bytes = TableDefinition<'static, &'static str, &'static [u8]>;
 const HEADS: Bytes = TableDefinition::new("heads");
 const STATES: Bytes = TableDefinition::new("states");
 const META: Bytes = TableDefinition::new("meta");
-const OLD_PROMISES: TableDefinition<'_, &str, u64> = TableDefinition::new("promises");
 
 /// The save id, the time, the type and the state.
 pub(super) type StoredSave = (SaveId, u64, Arc<str>, Option<StateBytes>);
@@ -77,7 +72,7 @@ impl StateFile {
         get(&self.begin()?.open_table(META)?, "owner")
     }
 
-    /// Checks the owner and the format. A new or older file is brought to this format in one transaction.
+    /// Checks the owner and the format. The tables that the file lacks are built in one transaction.
     pub(super) fn prepare(&self, owner: ConventionId) -> Outcome<FileMeta> {
         let transaction = self.begin()?;
         let mut table = transaction.open_table(META)?;
@@ -87,15 +82,11 @@ impl StateFile {
         let header = || get(&table, "engine")?.ok_or_else(|| EngineError::Damaged("its header is missing".to_owned()));
         let meta = match get(&table, "format")? {
             Some(FORMAT) => return header(),
-            Some(3) => header()?,
+            Some(migrate::WITHOUT_DUE_INDEX) => header()?,
             Some(later) => return Err(EngineError::LaterFormat(later)),
             None => {
-                let condition = match get::<(u64, bool)>(&table, "mark")? {
-                    Some((_, true)) => Condition::Complete,
-                    Some((_, false)) => Condition::Lost,
-                    None => Condition::Blank,
-                };
-                migrate(&transaction)?;
+                let condition = migrate::read_condition(table.get("mark")?.as_ref().map(|mark| mark.value()))?;
+                build_heads(&transaction)?;
                 let mark = ReplicaMark { condition, ..ReplicaMark::default() };
                 FileMeta { id: random(), sequence: 0, is_open: false, mark }
             }
@@ -157,25 +148,22 @@ impl StateFile {
     }
 }
 
-/// Builds the heads of a file of format 2. Large states stay where they are, so this needs little space.
-fn migrate(transaction: &WriteTransaction) -> Outcome {
+/// Builds the heads of a file that has none. Large states stay where they are, so this needs little space.
+fn build_heads(transaction: &WriteTransaction) -> Outcome {
     let mut heads = transaction.open_table(HEADS)?;
     let mut states = transaction.open_table(STATES)?;
     for row in states.iter()? {
         let (name, stored) = row?;
-        let (id, at, type_name, state): StoredSave = postcard::from_bytes(stored.value())?;
-        // Old tombstones have no reliable time, so their retention period of one day begins now.
-        let at = if state.is_some() { at } else { unix_now() };
-        let entry = Entry::of_save(&StateSave { name: name.value().into(), id, type_name, at, state }, 0);
+        let entry = Entry::of_save(&migrate::read_save(name.value(), stored.value())?, 0);
         heads.insert(name.value(), entry.head.unwrap_or_default().encode(name.value())?.as_slice())?;
     }
-    for row in transaction.open_table(OLD_PROMISES)?.iter()? {
+    for row in transaction.open_table(migrate::PROMISES)?.iter()? {
         let (name, promised) = row?;
         let head = heads.get(name.value())?.map(|head| Head::decode(name.value(), head.value())).transpose()?;
         let head = Head { promised: promised.value(), ..head.unwrap_or_default() };
         heads.insert(name.value(), head.encode(name.value())?.as_slice())?;
     }
-    transaction.delete_table(OLD_PROMISES)?;
+    transaction.delete_table(migrate::PROMISES)?;
     for row in heads.iter()? {
         let (name, head) = row?;
         if !Head::decode(name.value(), head.value())?.is_large() {
@@ -185,7 +173,6 @@ fn migrate(transaction: &WriteTransaction) -> Outcome {
     Ok(())
 }
 
-/// An older replica can have states with reminders, because newer hosts of its cluster have saved them.
 fn build_due_index(transaction: &WriteTransaction) -> Outcome {
     let heads = transaction.open_table(HEADS)?;
     let states = transaction.open_table(STATES)?;

@@ -1,6 +1,6 @@
 //! The due index: the column `due` of `odeon_states`, which has the time of a state's next reminder, delivery or expiry.
 //!
-//! Tables of an earlier release lack the column, and the first agent that connects adds it. If its database user may not do that, only the
+//! The column is added after the table was created, by the first agent that finds it missing. If its database user may not do that, only the
 //! states that need the column are refused.
 
 use super::{

@@ -115,7 +115,7 @@ fn merge_heads(batch: &mut Batch<'_>, page: &StatePage, purged_before: u64) -> R
 fn copy_if_newer(batch: &mut Batch<'_>, save: &StateSave) -> Result<(), EngineError> {
     match batch.record(&save.name)?.saved < save.id {
         false => Ok(()),
-        // The previous release wrote some tombstones without a time.
+        // A tombstone may have no time.
         true if save.at == 0 => batch.save(save),
         true => batch.copy(save),
     }

@@ -135,7 +135,7 @@ fn five() -> Directory {
         boot: Boot(1),
         role: Role::Voter,
         witness: false,
-        level: odeon_protocol::migrate::LAST_LEVEL,
+        revision: odeon_protocol::migrate::Revision::CURRENT,
     };
     let mut directory = Directory::default();
     let convention = Convention { id: ConventionId(1), ca_cert: Vec::new() };

@@ -6,7 +6,7 @@ use odeon_protocol::{
     control::encode,
     directory::{Joiner, TokenId},
     limits::{HOST_NAME_BYTES_MAX, JOIN_REQUEST_BYTES_MAX},
-    migrate::LAST_LEVEL,
+    migrate::Revision,
 };
 use serde::{Deserialize, Serialize};
 use std::{net::SocketAddr, sync::Arc, time::Duration};
@@ -47,7 +47,7 @@ impl JoinAttempt {
             boot: request.boot,
             role: request.role,
             witness: request.witness,
-            level: LAST_LEVEL,
+            revision: Revision::CURRENT,
         };
         Ok((key, joiner))
     }

@@ -1,6 +1,6 @@
 //! The messages of the join protocol, one in each direction, serialized with postcard.
 //!
-//! New fields and variants may only be appended. Golden vectors pin the encoding.
+//! Golden vectors pin the encoding.
 
 use odeon_protocol::{
     Boot, ConventionId, NodeId, PROTOCOL_VERSION,

@@ -59,7 +59,7 @@ pub struct Peer {
     pub node: NodeId,
     /// The cluster id from its certificate, which always equals this agent's.
     pub convention: ConventionId,
-    /// Its certified role in the cluster, or `None` for an older certificate without a role.
+    /// Its certified role in the cluster, or `None` if the certificate states no role.
     pub role: Option<Role>,
     /// The incarnation that the peer reports in its greeting.
     pub boot: Boot,
@@ -92,11 +92,11 @@ pub enum CloseCode {
     Expired = 410,
     /// The peer uses a different recovery of the name directory.
     OtherRecovery = 412,
-    /// An agent of release 0.1 has refused this agent's protocol version.
+    /// The peer has refused this agent's protocol version. This code is only received.
     Version = 426,
     /// The agent has not migrated its data directory yet, because it waits for the upgrade of other hosts.
     AwaitsUpgrade = 503,
-    /// The agents use different protocol versions. Every release shows the text of this code, which names both.
+    /// The agents use different protocol versions. The text names both.
     OtherProtocol = 505,
 }
 

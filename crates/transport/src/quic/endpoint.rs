@@ -5,6 +5,7 @@ use super::simulated;
 use super::{
     connection::{CloseCode, Connection, ConnectionClosed, ConnectionPurpose, Peer},
     greeting::{self, ConnectionGreeting},
+    migrate::{explain_refusal, other_protocol},
     places::HandshakeSlots,
     settings::{EndpointError, RECEIVE_WINDOW, Settings, no_common_protocol},
     socket::{SocketFacts, SocketView, endpoint_on},
@@ -381,15 +382,6 @@ async fn connect(
     Ok(if is_quiet { connection.into_quiet(shared.settings.idle) } else { connection })
 }
 
-/// Describes a peer of another protocol version, in words that are true on both sides.
-fn other_protocol(version: &str, protocol: u8) -> String {
-    format!(
-        "Odeon {version} (protocol version {protocol}) and Odeon {} (protocol version {PROTOCOL_VERSION}) cannot run in one \
-         cluster. Stop all agents, and start them with the same release",
-        env!("CARGO_PKG_VERSION")
-    )
-}
-
 fn unproven(recovery: u64) -> String {
     format!(
         "the peer uses recovery {recovery} of the name directory, which the cluster's certificate authority has not \
@@ -427,10 +419,9 @@ fn dial_error(address: SocketAddr, error: quinn::ConnectionError) -> DialError {
         return DialError::OtherVersion { address };
     }
     match ConnectionClosed::from(error) {
-        ConnectionClosed { code: Some(CloseCode::Version), by_peer: true, .. } => {
-            DialError::Refused { address, code: Some(CloseCode::Version), why: other_protocol("0.1", 1) }
+        ConnectionClosed { code, by_peer: true, text } => {
+            DialError::Refused { address, code, why: explain_refusal(code, text) }
         }
-        ConnectionClosed { code, by_peer: true, text } => DialError::Refused { address, code, why: text },
         ConnectionClosed { text, .. } => DialError::Unreachable { address, why: text },
     }
 }

@@ -26,6 +26,7 @@ mod greeting;
 #[doc(hidden)]
 pub mod lanes;
 mod message;
+mod migrate;
 mod places;
 mod quiet;
 mod settings;

@@ -39,7 +39,7 @@ pub struct PeerCertificate {
     pub node: NodeId,
     /// Its convention.
     pub convention: ConventionId,
-    /// Its role in the cluster, or `None` for an older certificate without a role.
+    /// Its role in the cluster, or `None` if the certificate states no role.
     pub role: Option<Role>,
     /// The node's public key.
     pub key: PublicKey,

@@ -91,7 +91,7 @@ impl Identity {
         self.current.load().roots.iter().filter_map(|root| authority_key(root).ok()).collect()
     }
 
-    /// Returns the role in this node's certificate, or `None` for an older certificate without a role.
+    /// Returns the role in this node's certificate, or `None` if the certificate states no role.
     #[must_use]
     pub fn role(&self) -> Option<Role> {
         self.current.load().leaf.role

@@ -437,7 +437,7 @@ impl PeerConnections {
     }
 }
 
-/// Returns whether a host's certificate allows it to act as a voter. This also works for hosts that this agent does not know yet. An older
+/// Returns whether a host's certificate allows it to act as a voter. This also works for hosts that this agent does not know yet. A
 /// certificate without a role is accepted until it is renewed.
 fn may_vote(certified: Option<Role>) -> bool {
     certified.is_none_or(|role| role == Role::Voter)

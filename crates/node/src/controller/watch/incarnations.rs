@@ -105,6 +105,7 @@ fn last_dead(member: &Member) -> Boot {
 mod tests {
     use super::*;
     use odeon_cluster::directory::Role;
+    use odeon_protocol::migrate::Revision;
 
     fn member(standing: Standing, dead: bool) -> Member {
         Member {
@@ -118,7 +119,7 @@ mod tests {
             dead,
             generation: 1,
             standing,
-            level: 1,
+            revision: Revision::FIRST,
         }
     }
 

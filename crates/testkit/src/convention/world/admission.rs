@@ -4,7 +4,7 @@ use super::{AGREEMENT_TIMEOUT, ConventionWorld};
 use crate::convention::machine::SimulatedHost;
 use odeon_cluster::directory::{Joiner, Role};
 use odeon_node::{convention::admit_simulated, identity::Belonging};
-use odeon_protocol::{Boot, NodeId, Time, erase::boxed, migrate::LAST_LEVEL};
+use odeon_protocol::{Boot, NodeId, Time, erase::boxed, migrate::Revision};
 use parking_lot::Mutex;
 use std::{sync::Arc, time::Duration};
 
@@ -97,7 +97,7 @@ impl ConventionWorld {
             boot: Boot(1),
             role: Role::Voter,
             witness: false,
-            level: LAST_LEVEL,
+            revision: Revision::CURRENT,
         };
         let answer = AdmissionAnswer::default();
         let outcome = answer.clone();

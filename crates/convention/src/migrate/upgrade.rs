@@ -1,16 +1,16 @@
-//! Waits until the data directory of an earlier release may be migrated. [`odeon_cluster::upgrade`] has the rules.
+//! Waits until the data directory of an earlier release may be migrated. [`odeon_cluster::directory::migrate::upgrade`] has the rules.
 
-use super::{
-    admission::authority,
-    joining::{self, JoinWaits},
-    probe,
-};
 use crate::{
     ConventionConfig,
     identity::{Belonging, DataDir},
+    membership::{
+        admission::authority,
+        joining::{self, JoinWaits},
+        probe,
+    },
     storage::{Medium, OpenError, VoterFile},
 };
-use odeon_cluster::upgrade::{UpgradeStage, may_migrate};
+use odeon_cluster::directory::migrate::upgrade::{UpgradeStage, may_migrate};
 use odeon_protocol::{NodeId, directory::Role};
 use odeon_sys::{clock::wall, task::boxed};
 use odeon_transport::{
@@ -39,7 +39,7 @@ const REASONS_MAX: usize = 4;
 
 /// The reason why the wait has failed.
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum UpgradeError {
+pub(super) enum UpgradeError {
     #[error(transparent)]
     Log(#[from] OpenError),
     #[error("cannot renew this host's certificate: {0}")]
@@ -75,7 +75,7 @@ impl Recorded {
 }
 
 /// Returns when this host may migrate its data directory. Until then, it tells other hosts that it runs this protocol.
-pub(crate) async fn await_voters(
+pub(super) async fn await_voters(
     config: &ConventionConfig,
     data: &DataDir,
     belonging: &Belonging,
