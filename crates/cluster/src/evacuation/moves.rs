@@ -244,13 +244,15 @@ impl Moves {
 
     /// Records that a host has refused every name that it was offered.
     pub fn avoid(&mut self, host: NodeId, now: Time) {
+        self.avoided.retain(|_, since| now.since(*since) < AVOIDED_FOR);
         self.avoided.insert(host, now);
     }
 
     /// Returns the hosts that should not be chosen now.
-    pub fn avoided(&mut self, now: Time) -> BTreeSet<NodeId> {
-        self.avoided.retain(|_, since| now.since(*since) < AVOIDED_FOR);
-        self.avoided.keys().copied().collect()
+    #[must_use]
+    pub fn avoided(&self, now: Time) -> BTreeSet<NodeId> {
+        let recent = self.avoided.iter().filter(|(_, since)| now.since(**since) < AVOIDED_FOR);
+        recent.map(|(host, _)| *host).collect()
     }
 }
 

@@ -1,6 +1,6 @@
 //! Delays the reply to `odeon create` until its anonymous actor has started. That actor has no parent who would learn of a failure.
 
-use super::{Controller, CreationReply, Placement};
+use super::{CreationReply, Effects, Placement};
 use odeon_protocol::{ExitCause, Reason, Serial, control::Refusal};
 use std::{collections::BTreeMap, time::Duration};
 
@@ -11,6 +11,12 @@ const START_WAIT: Duration = Duration::from_secs(1);
 pub(super) struct AwaitedStarts(BTreeMap<Serial, (Placement, CreationReply)>);
 
 impl AwaitedStarts {
+    pub(super) fn add(&mut self, effects: &Effects, placement: Placement, reply: CreationReply) {
+        let serial = placement.place.serial;
+        self.0.insert(serial, (placement, reply));
+        effects.later(START_WAIT, move |controller| controller.awaited_starts.started(serial));
+    }
+
     pub(super) fn started(&mut self, serial: Serial) {
         if let Some((placement, reply)) = self.0.remove(&serial) {
             reply(Ok(placement));
@@ -22,13 +28,5 @@ impl AwaitedStarts {
         if let Some((_, reply)) = self.0.remove(&serial) {
             reply(Err(Refusal::new(Reason::StartFailed, why.clone())));
         }
-    }
-}
-
-impl Controller {
-    pub(super) fn await_start(&mut self, placement: Placement, reply: CreationReply) {
-        let serial = placement.place.serial;
-        self.awaited_starts.0.insert(serial, (placement, reply));
-        self.later(START_WAIT, move |controller| controller.awaited_starts.started(serial));
     }
 }

@@ -155,8 +155,8 @@ impl Controller {
         let declared = self.processes.declared_capabilities(self.parts.interpreters.capabilities());
         let has_changed = self.capabilities.update(&declared);
         self.publish_facts();
-        if has_changed {
-            self.end_unfit();
+        if has_changed && !self.stopping {
+            self.records.end_unfit(&self.effects, self.capabilities.effective());
         }
     }
 

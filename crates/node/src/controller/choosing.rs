@@ -4,7 +4,7 @@
 //! - **W-1.** All creations that wait for a host are in one list. They are retried when the capabilities or actor types of a host change.
 
 use super::{
-    Controller,
+    Controller, HostFacts,
     create::may_try_another,
     placer::{CachedHosts, HostRequest},
 };
@@ -29,7 +29,7 @@ impl Controller {
             return self.chosen(wanted, Ok(self.here.node), then);
         }
         let mut cached = self.placer.take_hosts().unwrap_or_else(|| CachedHosts::new(self.parts.convention.hosts()));
-        self.update_own_host(&mut cached.hosts);
+        HostFacts::of(self).update_own_host(&mut cached.hosts);
         if let Ok(host) = self.placer.choose(&wanted, &cached.hosts, &self.processes) {
             self.placer.keep_hosts(cached);
             return self.chosen(wanted, Ok(host), then);
@@ -37,7 +37,7 @@ impl Controller {
         let hosts = self.hosts();
         match self.placer.choose(&wanted, &hosts, &self.processes) {
             Err(why) if may_try_another(&why) && wanted.may_learn(self.here.node, &hosts, &self.processes) => {
-                self.later(FACTS_PAUSE, move |controller| controller.choose_host(wanted, then));
+                self.effects.later(FACTS_PAUSE, move |controller| controller.choose_host(wanted, then));
             }
             chosen => self.chosen(wanted, chosen, then),
         }
@@ -65,25 +65,8 @@ impl Controller {
         }
     }
 
-    /// Returns the hosts for placement, with a current entry for the local host.
+    /// See [`HostFacts::hosts`].
     pub(super) fn hosts(&self) -> Vec<HostView> {
-        let mut hosts = self.parts.convention.hosts();
-        self.update_own_host(&mut hosts);
-        hosts
-    }
-
-    fn update_own_host(&self, hosts: &mut [HostView]) {
-        let me = self.here.node;
-        let Some(own) = hosts.iter_mut().find(|host| host.node == me) else { return };
-        own.draining = self.evacuation.is_draining();
-        // Usually nothing has changed.
-        if self.stopping {
-            own.types.clear();
-        } else if !self.processes.types.are(&own.types) {
-            own.types = self.processes.types.names();
-        }
-        if own.capabilities != *self.capabilities.effective() {
-            own.capabilities.clone_from(self.capabilities.effective());
-        }
+        HostFacts::of(self).hosts()
     }
 }

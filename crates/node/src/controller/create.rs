@@ -1,17 +1,17 @@
 //! Creates an actor: chooses a host, a worker on that host and a serial number, and then starts the actor.
 
-use super::{ActorRecord, Controller, CreationReply, Placement, placer::HostRequest, troupes::TroupeEvent};
-use crate::workers::UnitOrder;
-use odeon_cluster::{
-    names::{NameEvent, wait_of},
-    rollout::RolloutEvent,
+use super::{
+    Controller, CreationReply, Effects, Placement, Supervisor, placer::HostRequest, starter::Starter,
+    troupes::TroupeEvent,
 };
+use crate::workers::UnitOrder;
+use odeon_cluster::names::{NameEvent, wait_of};
 use odeon_convention::CallError;
 use odeon_protocol::{
-    Address, Direct, NodeId, Reason, Serial, WorkerId,
+    Direct, NodeId, Reason, WorkerId,
     activity::JsonArgs,
     address::check_name,
-    control::{FromAgent, Placed, Policy, Refusal, Spec, Start, WireCodec},
+    control::{Refusal, Spec, WireCodec},
     limits::ARGS_BYTES_MAX,
     peer::{Intent, PeerReply, PeerRequest},
 };
@@ -46,7 +46,7 @@ impl Controller {
         }
         // JSON would be read again at each start, with the defaults and the aliases of another build, and no review could check it.
         let args = JsonArgs { type_name: spec.type_name.to_string(), json: String::from_utf8_lossy(&spec.args).into() };
-        self.begin(self.reporter.observer().convert_args(args), move |controller, converted| {
+        self.effects.begin(self.reporter.observer().convert_args(args), move |controller, converted| {
             match converted {
                 Some(Err(why)) => return reply(Err(Refusal::new(Reason::StartFailed, why))),
                 Some(Ok(args)) if spec.global_name.is_some() => {
@@ -66,7 +66,7 @@ impl Controller {
         if self.stopping {
             return reply(Err(Refusal::new(Reason::Unreachable, "the agent is stopping")));
         }
-        let reply = self.track_remote_child(&spec, reply);
+        let reply = self.children.track_remote(&self.effects, &spec, reply);
         if self.processes.types.wants_troupe(&spec) {
             let policy = self.processes.types.policy_of(&spec);
             return self.on_troupe(TroupeEvent::Create { spec: Box::new(spec), policy, reply });
@@ -80,40 +80,13 @@ impl Controller {
     /// Places an anonymous actor or a troupe member on the best host. `not` holds the hosts that refused it.
     pub(super) fn place_unnamed(&mut self, kind: Unnamed, spec: Spec, not: BTreeSet<NodeId>, reply: CreationReply) {
         let prefers_here = kind == Unnamed::Member && !self.troupes.is_spread(spec.parent.serial);
-        let wish = HostRequest { own: prefers_here.then_some(self.here.node), ..HostRequest::new(spec, not) };
+        let wanted = HostRequest { own: prefers_here.then_some(self.here.node), ..HostRequest::new(spec, not) };
         self.choose_host(
-            wish,
+            wanted,
             Box::new(move |controller, chosen| match chosen {
-                Ok((host, wish)) if host == controller.here.node => controller.place_here(wish.spec, reply),
-                Ok((host, wish)) => controller.place_on(host, kind, wish, reply),
+                Ok((host, wanted)) if host == controller.here.node => controller.place_here(wanted.spec, reply),
+                Ok((host, wanted)) => wanted.place_on(&controller.effects, host, kind, reply),
                 Err(why) => reply(Err(why)),
-            }),
-        );
-    }
-
-    /// Asks another host to place an actor. If that host refuses, another one is chosen.
-    fn place_on(&self, host: NodeId, kind: Unnamed, wish: HostRequest, reply: CreationReply) {
-        let HostRequest { spec, not, .. } = wish;
-        let request = PeerRequest::Place { spec: Box::new(spec.clone()), intent: Intent::Create };
-        self.call(
-            host,
-            request,
-            answered_within(&spec),
-            Box::new(move |controller, answer| match answer {
-                Ok(PeerReply::Placed { placed, place, epoch }) => reply(Ok(Placement { placed, place, epoch })),
-                Ok(PeerReply::Refused(why)) | Err(CallError::Refused(why)) => {
-                    match may_try_another(&why) && not.len() < HOSTS_TRIED {
-                        true => controller.place_unnamed(kind, spec, with(not, host), reply),
-                        false => reply(Err(why)),
-                    }
-                }
-                Ok(other) => {
-                    reply(Err(Refusal::new(Reason::Protocol, format!("unexpected reply from host {host}: {other:?}"))))
-                }
-                Err(error) if !error.may_have_run() && not.len() < HOSTS_TRIED => {
-                    controller.place_unnamed(kind, spec, with(not, host), reply);
-                }
-                Err(error) => reply(Err(error.into())),
             }),
         );
     }
@@ -122,7 +95,7 @@ impl Controller {
     pub(super) fn place_here(&mut self, spec: Spec, reply: CreationReply) {
         let is_from_command = spec.codec == WireCodec::Json && spec.parent.is_none();
         self.place_here_then(spec, move |controller, placed| match placed {
-            Ok(placement) if is_from_command => controller.await_start(placement, reply),
+            Ok(placement) if is_from_command => controller.awaited_starts.add(&controller.effects, placement, reply),
             placed => reply(placed),
         });
     }
@@ -144,9 +117,9 @@ impl Controller {
             policy.own_process,
             Box::new(move |controller, worker| {
                 let placed = worker.and_then(|worker| {
-                    let started = controller.start_unnamed(&spec, policy, worker);
+                    let started = Starter::of(controller).start_unnamed(&spec, policy, worker);
                     if started.is_err() {
-                        controller.release_dedicated(worker);
+                        Supervisor::of(controller).release_dedicated(worker);
                     }
                     started
                 });
@@ -154,54 +127,34 @@ impl Controller {
             }),
         );
     }
+}
 
-    fn start_unnamed(&mut self, spec: &Spec, policy: Policy, worker: WorkerId) -> Result<Placement, Refusal> {
-        // Check again, because starting a dedicated process may have taken a while.
-        self.capabilities.check(spec, &self.processes.types, &self.parts.config)?;
-        if self.watched.is_dead(spec.parent.node, spec.parent.boot) {
-            return Err(Refusal::new(Reason::HostLost, "the host of the actor's parent or troupe was lost"));
-        }
-        let serial = self
-            .processes
-            .next_serial(&self.parts.router, worker)
-            .ok_or_else(|| Refusal::new(Reason::WorkerLost, "the worker has just exited"))?;
-        self.start(serial, ActorRecord::anonymous(spec, policy, worker), 0);
-        let place = self.here.place(serial);
-        let placed = Placed { address: Address::Direct(place), created: true, host: self.parts.config.name.clone() };
-        Ok(Placement { placed, place, epoch: 0 })
-    }
-
-    /// Tells the worker to start the actor. It may be deactivated if its grant has `spare_epochs`.
-    pub(super) fn start(&mut self, serial: Serial, record: ActorRecord, spare_epochs: u8) {
-        let start = Start {
-            serial,
-            type_name: record.type_name.clone(),
-            args: record.args.clone(),
-            codec: record.codec,
-            global_name: record.name.clone(),
-            epoch: record.epoch,
-            parent: record.parent,
-            policy: record.policy.clone(),
-            troupe: record.troupe(),
-        };
-        let order = if spare_epochs == 0 {
-            FromAgent::Start(start)
-        } else {
-            FromAgent::StartWithEpochs { start, spare_epochs }
-        };
-        self.parts.router.control(record.worker, &order);
-        self.deployments.tell(&self.processes, record.worker, |version| RolloutEvent::ActorStarting {
-            serial,
-            version,
-            label: record.label(serial),
-            is_member: record.troupe().is_some(),
-            type_name: record.type_name.clone(),
-        });
-        if let Some(name) = &record.name {
-            self.watched.scan.mark(name);
-        }
-        self.records.insert(serial, record);
-        self.parts.metrics.records.set(self.records.len() as u64);
+impl HostRequest {
+    /// Asks another host to place an actor. If that host refuses, another one is chosen.
+    fn place_on(self, effects: &Effects, host: NodeId, kind: Unnamed, reply: CreationReply) {
+        let Self { spec, not, .. } = self;
+        let request = PeerRequest::Place { spec: Box::new(spec.clone()), intent: Intent::Create };
+        effects.call(
+            host,
+            request,
+            answered_within(&spec),
+            Box::new(move |controller, answer| match answer {
+                Ok(PeerReply::Placed { placed, place, epoch }) => reply(Ok(Placement { placed, place, epoch })),
+                Ok(PeerReply::Refused(why)) | Err(CallError::Refused(why)) => {
+                    match may_try_another(&why) && not.len() < HOSTS_TRIED {
+                        true => controller.place_unnamed(kind, spec, with(not, host), reply),
+                        false => reply(Err(why)),
+                    }
+                }
+                Ok(other) => {
+                    reply(Err(Refusal::new(Reason::Protocol, format!("unexpected reply from host {host}: {other:?}"))))
+                }
+                Err(error) if !error.may_have_run() && not.len() < HOSTS_TRIED => {
+                    controller.place_unnamed(kind, spec, with(not, host), reply);
+                }
+                Err(error) => reply(Err(error.into())),
+            }),
+        );
     }
 }
 
@@ -232,7 +185,7 @@ impl Controller {
     pub(super) fn dedicated_ready(&mut self, unit: u32, worker: WorkerId) {
         match self.dedicated.0.remove(&unit) {
             Some(then) => then(self, Ok(worker)),
-            None => self.order(unit, UnitOrder::Stop),
+            None => Supervisor::of(self).order(unit, UnitOrder::Stop),
         }
     }
 
@@ -243,13 +196,6 @@ impl Controller {
                 Err(Refusal::new(Reason::StartFailed, format!("the actor's dedicated process failed to start: {why}"))),
             );
         }
-    }
-
-    /// Stops a dedicated process after its actor has exited.
-    pub(super) fn release_dedicated(&mut self, worker: WorkerId) {
-        let Some(state) = self.processes.workers.get(&worker).filter(|worker| worker.dedicated) else { return };
-        let unit = state.unit;
-        self.order(unit, UnitOrder::Stop);
     }
 }
 

@@ -1,6 +1,11 @@
 //! Tracks the lifecycle of actors as they start, stop, exit or are lost with their worker.
 
-use super::{ActorRecord, Controller, StopCause, deployments::failure_of, troupes::TroupeEvent};
+use super::{
+    ActorRecord, Controller, StopCause, Supervisor,
+    deployments::failure_of,
+    starter::Starter,
+    troupes::{Successors, TroupeEvent},
+};
 use odeon_cluster::{
     names::{NameEvent, NameFate, NamedExit, RestartCause, allows},
     rollout::RolloutEvent,
@@ -30,7 +35,7 @@ impl Controller {
             self.on_name(NameEvent::Started { name, serial, epoch });
         } else {
             self.awaited_starts.started(serial);
-            self.member_started(serial);
+            Successors::of(self).member_started(serial);
         }
     }
 
@@ -95,7 +100,7 @@ impl Controller {
                     }
                     None => self.named_ended(&name, (serial, record), cause, ending),
                 }
-                self.report_names_stopped();
+                self.watched.report_names_stopped(&self.records, &self.parts.convention);
             }
             // Restart a failed anonymous actor in place. This does not apply to troupe members, because a troupe creates a new member when
             // it needs one. A worker restarts an actor by itself if it can serialize the arguments again.
@@ -106,14 +111,14 @@ impl Controller {
                 && allows(record.policy.restart, &mut record.restarts, now())
                 && !self.stopping =>
             {
-                self.start(serial, ActorRecord { stops: StopCause::No, ..record }, 0);
+                Starter::of(self).start(serial, ActorRecord { stops: StopCause::No, ..record }, 0);
             }
             None => {
                 if let Some(troupe) = record.troupe() {
                     self.member_ended(serial, &record);
                     self.on_troupe(TroupeEvent::MemberEnded { troupe, member: place });
                 }
-                self.release_dedicated(record.worker);
+                Supervisor::of(self).release_dedicated(record.worker);
                 self.awaited_starts.ended(serial, &cause);
                 self.child_exited(record.parent, record.address(place), cause);
             }
@@ -127,7 +132,7 @@ impl Controller {
         cause: ExitCause,
         ending: ActorEnding,
     ) {
-        self.release_dedicated(record.worker);
+        Supervisor::of(self).release_dedicated(record.worker);
         self.parts.router.release(serial);
         let moves = &self.evacuation.moves;
         let worker = self.processes.workers.get(&record.worker);

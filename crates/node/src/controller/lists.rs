@@ -19,7 +19,7 @@ const CALL_WAIT_IF_DOWN: Duration = Duration::from_millis(200);
 impl Controller {
     /// Without `asks_all`, the status has only the problems that this host sees by itself.
     pub(crate) fn status(&self, asks_all: bool, reply: Box<dyn FnOnce(Status) + Send>) {
-        self.begin(self.reporter.observe_status(asks_all), |controller, observed| {
+        self.effects.begin(self.reporter.observe_status(asks_all), |controller, observed| {
             let host = OwnHost::new(&controller.processes, controller.capabilities.effective());
             reply(controller.reporter.status(observed, host));
         });
@@ -64,7 +64,7 @@ impl Controller {
         let looked = doctor::gather(self.parts.convention.clone(), self.parts.config.data.clone(), self.disk.clone());
         let states = self.parts.states.clone();
         let medium = self.parts.convention.states_medium();
-        self.begin(
+        self.effects.begin(
             async move { tokio::join!(looked, states.database_fault(), states.status()) },
             move |controller, (facts, database_fault, store)| {
                 let facts = doctor::DoctorFacts {

@@ -5,7 +5,7 @@
 //!   sent messages here before this host learned of it.
 //! - **LO-2.** While the last known incarnation of a host is dead, the last [`LOSSES_KEPT`] lost blocks are kept for its next incarnation.
 
-use super::{Controller, RETRY_DELAY, pending_notices::PendingNotices};
+use super::{Controller, Effects, RETRY_DELAY, pending_notices::PendingNotices, watch::Watched};
 use odeon_cluster::directory::Standing;
 use odeon_convention::CALL_WAIT;
 use odeon_protocol::{
@@ -27,50 +27,50 @@ pub(super) struct Losses {
     pub(super) of_clients: Vec<u64>,
 }
 
-impl Controller {
+impl Losses {
     /// Releases the senders that wait for exited clients. It is batched, because it wakes every process of the cluster.
-    pub(super) fn tell_lost_clients(&mut self) {
-        let node = self.here.node;
-        let boot = self.here.boot;
-        let blocks = std::mem::take(&mut self.losses.of_clients);
+    pub(super) fn tell_of_clients(&mut self, effects: &Effects, watched: &Watched) {
+        let node = effects.here.node;
+        let boot = effects.here.boot;
+        let blocks = std::mem::take(&mut self.of_clients);
         if !blocks.is_empty() {
-            self.tell_lost(&blocks);
-            self.parts.router.control_all(&FromAgent::Lost { node, boot, blocks, reason: Reason::WorkerLost });
+            self.tell(effects, watched, &blocks);
+            effects.router.control_all(&FromAgent::Lost { node, boot, blocks, reason: Reason::WorkerLost });
         }
     }
 
     /// Notifies all other hosts that the process which owned these blocks is gone.
-    pub(super) fn tell_lost(&mut self, blocks: &[u64]) {
-        let me = self.here.node;
-        let others = self.parts.convention.hosts().into_iter().filter(|host| host.node != me);
+    pub(super) fn tell(&mut self, effects: &Effects, watched: &Watched, blocks: &[u64]) {
+        let me = effects.here.node;
+        let others = effects.convention.hosts().into_iter().filter(|host| host.node != me);
         for to in others.map(|host| host.node) {
-            let notices = self.losses.by_host.entry(to).or_default();
+            let notices = self.by_host.entry(to).or_default();
             blocks.iter().for_each(|block| notices.push(*block));
             notices.keep_last(LOSSES_KEPT);
-            self.send_lost(to);
+            self.send(effects, watched, to);
         }
     }
 
     /// Sends the next batch, unless one is in flight, the host's incarnation is dead, or the host is no longer a member.
-    pub(super) fn send_lost(&mut self, to: NodeId) {
-        let member = self.parts.convention.directory(|directory| {
+    pub(super) fn send(&mut self, effects: &Effects, watched: &Watched, to: NodeId) {
+        let member = effects.convention.directory(|directory| {
             directory
                 .member(to)
                 .filter(|member| member.standing == Standing::In)
                 .map(|member| (member.boot, member.dead))
         });
         let Some((boot, dead)) = member else {
-            self.losses.by_host.remove(&to);
+            self.by_host.remove(&to);
             return;
         };
-        if dead || self.watched.is_dead(to, boot) {
+        if dead || watched.is_dead(to, boot) {
             return;
         }
-        let batch = self.losses.by_host.get_mut(&to).and_then(|notices| notices.begin(BLOCKS_AT_ONCE));
+        let batch = self.by_host.get_mut(&to).and_then(|notices| notices.begin(BLOCKS_AT_ONCE));
         let Some((_, blocks)) = batch else { return };
-        let boot = self.here.boot;
+        let boot = effects.here.boot;
         let count = blocks.len();
-        self.call(
+        effects.call(
             to,
             PeerRequest::Lost { boot, blocks },
             CALL_WAIT,
@@ -78,15 +78,24 @@ impl Controller {
                 let Some(notices) = controller.losses.by_host.get_mut(&to) else { return };
                 if !matches!(answer, Ok(PeerReply::Done)) {
                     notices.end(0);
-                    return controller.later(RETRY_DELAY, move |controller| controller.send_lost(to));
+                    return controller.effects.later(RETRY_DELAY, move |controller| {
+                        controller.losses.send(&controller.effects, &controller.watched, to)
+                    });
                 }
                 notices.end(count);
                 if notices.len() == 0 {
                     controller.losses.by_host.remove(&to);
                 } else {
-                    controller.send_lost(to);
+                    controller.losses.send(&controller.effects, &controller.watched, to);
                 }
             }),
         );
+    }
+}
+
+impl Controller {
+    /// See [`Losses::tell`].
+    pub(super) fn tell_lost(&mut self, blocks: &[u64]) {
+        self.losses.tell(&self.effects, &self.watched, blocks);
     }
 }

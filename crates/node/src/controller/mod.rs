@@ -7,32 +7,41 @@
 //! HTTP, admin ───┘                └── continuations: what a proposal or request came to
 //! ```
 //!
+//! [`Controller`] dispatches the events, and connects the state machines that trigger each other: names, troupes, moves and rollouts.
+//! Other work belongs to the part that owns its state. Work that needs several parts belongs to a type that borrows only those, such as
+//! [`Supervisor`] or [`StateRequests`]. Such a type cannot call back into the controller, except by a continuation.
+//!
 //! - **CT-1.** The loop waits only for its queue. It starts slow operations in the background and handles their results as continuations.
 //! - **CT-2.** Every request gets exactly one reply.
 //! - **CT-3.** A name is claimed before its actor is started. If the claim does not lead to an actor, the name is released.
 
 pub(crate) mod admin;
 mod awaited_starts;
-mod background;
 mod capabilities;
 mod children;
 mod choosing;
 mod create;
 mod creation_reply;
 mod deployments;
+mod destinations;
 mod drain;
+mod effects;
 mod ends;
 mod event;
+mod facts;
 mod handle;
 mod here;
 mod hosts;
+mod imports;
 mod inspector;
 mod lists;
 mod losses;
 mod moves;
 mod name_host;
+mod name_lookups;
 mod names;
 mod observe;
+mod offers;
 mod orders;
 mod peers;
 mod pending_notices;
@@ -45,6 +54,7 @@ mod remote;
 mod reports;
 mod shapes;
 mod shutdown;
+mod starter;
 mod states;
 mod tick;
 mod tiers;
@@ -66,33 +76,39 @@ use crate::{
     workers::{self, WorkerEvent, listeners::Listeners},
 };
 use admin::AdminReply;
-use background::enqueue;
+use effects::{Effects, enqueue};
 use event::{Continuation, ControllerEvent};
+use facts::HostFacts;
 pub(crate) use handle::ControllerHandle;
 use here::Here;
+use name_lookups::NameLookups;
 pub(crate) use odeon_cluster::names::Placement;
 use odeon_cluster::{
     evacuation::Evacuation,
     names::{NameEvent, StopCause},
+    rollout::RolloutEvent,
 };
 use odeon_convention::{BootEnd, ConventionHandle};
 use odeon_protocol::{
-    DeadLetter, Serial, WorkerId,
+    DeadLetter, WorkerId,
     access::Access,
     api::EventKind,
     api::LeaveReply,
-    control::{Refusal, Signal, ToAgent, decode, encode},
+    control::{Refusal, Signal, ToAgent, decode},
 };
 use odeon_router::{RouterEvent, RouterHandle};
 use odeon_store::{Operations, StateKeeper};
 use odeon_sys::queue::Queue;
 pub(crate) use peers::AgentPeerService;
+use processes::{Admission, Supervisor};
 use record::ActorRecord;
 use records::Records;
+use states::{StateLoad, StateRequests};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use tiers::Tiers;
 use tokio::{sync::watch as channel, time};
 use tokio_util::sync::CancellationToken;
-use tracing::warn;
+use tracing::{info, warn};
 pub(crate) use watch::is_alone;
 
 /// The interval of periodic work, such as resizing troupes and publishing this host's load.
@@ -140,6 +156,7 @@ pub(crate) struct Controller {
     parts: Parts,
     here: Here,
     events: Arc<Queue<ControllerEvent>>,
+    effects: Effects,
     listeners: Listeners,
     capabilities: capabilities::HostCapabilities,
     processes: processes::ProcessTable,
@@ -150,7 +167,9 @@ pub(crate) struct Controller {
     deployments: deployments::Deployments,
     fetches: crate::builds::Fetches,
     evacuation: Evacuation,
-    move_traffic: moves::MoveTraffic,
+    /// Whether the next check of the moves is scheduled.
+    polls_moves: bool,
+    offers: offers::Offers,
     rebalancing: rebalance::Rebalancing,
     topics: HostTopics,
     /// Cancelled when the link of a process closes that has sent an operator's request.
@@ -185,7 +204,9 @@ impl Controller {
         let fetches = deployments::start_fetching(&parts, &events);
         parts.states.start_archiving(parts.config.tiers.dormant_max, parts.metrics.store.clone());
         let queue = events.clone();
-        parts.workflows.start(parts.stop.clone(), move || enqueue(&queue, |controller| controller.on_clock()));
+        parts.workflows.start(parts.stop.clone(), move || {
+            enqueue(&queue, |controller| controller.processes.tell_clock(&controller.parts))
+        });
         let samples = crate::observe::resources::sample(
             parts.config.data.clone(),
             parts.metrics.clone(),
@@ -213,6 +234,12 @@ impl Controller {
                 move_targets: Default::default(),
             },
             dead_letters: DeadLetterHub::new(&parts.convention, &parts.router, &parts.metrics),
+            effects: Effects {
+                here,
+                router: parts.router.clone(),
+                convention: parts.convention.clone(),
+                events: events.clone(),
+            },
             parts,
             here,
             events,
@@ -224,7 +251,8 @@ impl Controller {
             records: Records::default(),
             names: names::HostNames::default(),
             evacuation: Evacuation::default(),
-            move_traffic: moves::MoveTraffic::default(),
+            polls_moves: false,
+            offers: offers::Offers::default(),
             rebalancing: rebalance::Rebalancing::default(),
             fetches,
             troupes,
@@ -286,7 +314,10 @@ impl Controller {
             ControllerEvent::Router(event) => self.on_router_event(event),
             ControllerEvent::Worker(event) => self.on_worker_event(event),
             ControllerEvent::Peer { from, request, reply } => self.on_peer_request(from, request, reply),
-            ControllerEvent::Reachable { node, reachable } => self.on_reachable(node, reachable),
+            ControllerEvent::Reachable { node, reachable } => {
+                info!(host = self.parts.convention.host_name(node), reachable, "link state changed");
+                self.parts.router.set_reachable(node, reachable);
+            }
             ControllerEvent::Done(Continuation(then)) => then(self),
         }
     }
@@ -322,7 +353,7 @@ impl Controller {
         match event {
             WorkerEvent::Hello { process, greeting, hello, reply } => {
                 // A process that has exited in the meantime needs no reply.
-                let _ = reply.send(self.on_hello(process, greeting, *hello));
+                let _ = reply.send(Admission::of(self).admit(process, greeting, *hello));
             }
             WorkerEvent::Admitted { process } => self.on_admitted(process),
             WorkerEvent::UnitStarted { unit, worker, pid, build } => {
@@ -336,7 +367,9 @@ impl Controller {
             WorkerEvent::UnitStopped { unit, why } => {
                 _ = self.processes.units.get_mut(&unit).map(|unit| unit.why = why)
             }
-            WorkerEvent::OtherProtocol { unit, why } => self.on_other_protocol(unit, why),
+            WorkerEvent::OtherProtocol { unit, why } => {
+                self.deployments.broadcast(&[RolloutEvent::OtherProtocol(unit, why)])
+            }
             WorkerEvent::UnitEnded { unit } => self.on_unit_ended(unit),
             WorkerEvent::NotWelcomed { process } => self.on_closed(process, None),
         }
@@ -363,7 +396,7 @@ impl Controller {
                 let reply = creation_reply::reply_to(self.parts.router.clone(), self.events.clone(), process, request);
                 self.create(spec, reply);
             }
-            ToAgent::Find { request, name } => self.on_find(process, request, &name),
+            ToAgent::Find { request, name } => NameLookups::of(self).find(process, request, &name),
             ToAgent::Lease { request } => self.processes.lease_block(&self.parts.router, process, request),
             ToAgent::Started { serial } => self.on_started(process, serial),
             ToAgent::Stopping { serial, failed } => self.on_stopping(process, serial, failed),
@@ -390,20 +423,24 @@ impl Controller {
                 self.notify_watchers();
             }
             ToAgent::AtRest { pause_at } => self.processes.paused(process, pause_at),
-            ToAgent::Leaving => self.on_leaving(process),
-            ToAgent::LoadState { request, name, epoch } => self.on_load_state(process, request, (name, epoch)),
-            ToAgent::SaveState { request, save } => self.on_save_state(process, request, *save),
-            ToAgent::Pages { request, pages } => self.on_pages(process, request, *pages),
+            ToAgent::Leaving => Supervisor::of(self).on_leaving(process),
+            ToAgent::LoadState { request, name, epoch } => {
+                StateRequests::of(self).load(StateLoad { process, request, name, epoch })
+            }
+            ToAgent::SaveState { request, save } => StateRequests::of(self).save(process, request, *save),
+            ToAgent::Pages { request, pages } => StateRequests::of(self).pages(process, request, *pages),
             ToAgent::Shapes(shapes) => shapes.into_iter().for_each(|shape| self.shapes.keep(shape)),
-            ToAgent::FindShape { fingerprint, from } => self.on_find_shape(process, fingerprint, from),
-            ToAgent::Movable { durable, stateless } => self.on_movable(process, durable, stateless),
+            ToAgent::FindShape { fingerprint, from } => self.shapes.find(&self.effects, process, fingerprint, from),
+            ToAgent::Movable { durable, stateless } => {
+                self.processes.movable_reported(&self.parts.router, process, durable, stateless)
+            }
             ToAgent::IdleTypes(types) => {
                 _ = self.processes.workers.get_mut(&process).map(|worker| worker.idle_types = types)
             }
-            ToAgent::Deactivated { serial } => self.on_deactivated(process, serial),
-            ToAgent::Reactivate { serial, id } => self.on_reactivate(process, serial, id),
+            ToAgent::Deactivated { serial } => Tiers::of(self).on_deactivated(process, serial),
+            ToAgent::Reactivate { serial, id } => Tiers::of(self).on_reactivate(process, serial, id),
             ToAgent::ListedMovable { request, .. } => self.rebalancing.questions.answered(process, request, message),
-            ToAgent::MoveDeclined { serial } => self.on_move_declined(process, serial),
+            ToAgent::MoveDeclined { serial } => moves::Departures::of(self).on_move_declined(process, serial),
             ToAgent::Deleted { serial } => self.records.mark_deleted(process, serial),
             ToAgent::Unsaved(unsaved) => self.processes.unsaved_reported(process, unsaved),
             ToAgent::Described { request: deployments::GATE_REQUEST, description } => {
@@ -421,10 +458,5 @@ impl Controller {
             ToAgent::Hello(_) => {}
             other => warn!(%process, ?other, "ignoring an unknown control message"),
         }
-    }
-
-    /// Sends a signal to an actor on this host.
-    fn signal(&self, serial: Serial, signal: &Signal) {
-        self.parts.router.signal(self.here.place(serial), None, &encode(signal));
     }
 }

@@ -1,39 +1,45 @@
 //! Carries out the moves that [`odeon_cluster::evacuation`] decides.
 
-use super::{ActorRecord, Controller, StopCause, enqueue, placer::HostRequest};
+use super::{
+    ActorRecord, Controller, Effects, Records, StopCause,
+    admin::AdminReply,
+    destinations::{Destinations, blocked_move},
+    processes::ProcessTable,
+};
 use odeon_cluster::{
     HostView,
-    evacuation::{Departure, MoveAction, MoveKind, MovePlan, MoveProgress},
+    evacuation::{Departure, Evacuation, MoveAction, MoveKind, MovePlan, MoveProgress},
     names::{NameEvent, RestartCause},
     rollout::RolloutEvent,
 };
 use odeon_protocol::{
     NodeId, Reason, Serial, Time, WorkerId,
     control::{Refusal, Signal},
-    peer::{Adoption, PeerReply, PeerRequest},
+    order::MoveReport,
 };
 use odeon_sys::clock::now;
-use std::{collections::BTreeMap, mem, time::Duration};
+use std::time::Duration;
 use tracing::warn;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
-/// The time for the next host to start the actors. After that, the directory tells whether it has their names.
-const OFFER_TIMEOUT: Duration = Duration::from_secs(2);
+/// The interval at which a move that an operator waits for is checked.
+const ANSWER_INTERVAL: Duration = Duration::from_millis(10);
 
-/// The parts of the moves that are not decisions.
-#[derive(Default)]
-pub(super) struct MoveTraffic {
-    /// Names that were handed over. They go to each host in one request.
-    offers: BTreeMap<NodeId, Vec<Adoption>>,
-    is_polled: bool,
+/// Signals and awaits the actors that leave this host or a worker.
+pub(super) struct Departures<'a> {
+    effects: &'a Effects,
+    records: &'a Records,
+    processes: &'a ProcessTable,
+    evacuation: &'a mut Evacuation,
 }
 
-impl Controller {
-    /// Moves actors with a global name. Those that are starting or stopping are left out.
-    pub(super) fn plan_moves(&mut self, serials: impl IntoIterator<Item = Serial>, plan: MovePlan) {
-        self.evacuation.moves.plan(serials, plan);
-        if !self.move_traffic.is_polled {
-            self.poll_moves();
+impl<'a> Departures<'a> {
+    pub(super) fn of(controller: &'a mut Controller) -> Self {
+        Self {
+            effects: &controller.effects,
+            records: &controller.records,
+            processes: &controller.processes,
+            evacuation: &mut controller.evacuation,
         }
     }
 
@@ -42,36 +48,39 @@ impl Controller {
         let now = now();
         for (serial, record) in self.records.iter().filter(|(_, record)| record.name.is_none() && such(record)) {
             if let Some(signal) = self.evacuation.end_anonymous(*serial, record.troupe().is_some(), deadline, now) {
-                self.signal(*serial, &signal);
+                self.effects.signal(*serial, &signal);
             }
         }
     }
 
-    /// Chooses the next host for an actor that leaves this host. If `to` is set, only that host is considered.
-    pub(super) fn next_host(
-        &mut self,
-        serial: Serial,
-        to: Option<NodeId>,
-        hosts: &[HostView],
-    ) -> Result<NodeId, Refusal> {
-        let bid = self.records.get(&serial).and_then(ActorRecord::bid);
-        let mut spec = bid.ok_or_else(|| Refusal::new(Reason::NoSuchActor, "the actor has just exited"))?.spec();
-        if let Some(on) = &spec.on {
-            return Err(Refusal::new(Reason::NoHost, format!("it was created to run on {on} only")));
+    pub(super) fn on_move_declined(&mut self, process: WorkerId, serial: Serial) {
+        if self.records.in_process(process, serial).is_some()
+            && let Some(signal) = self.evacuation.moves.declined(serial)
+        {
+            self.effects.signal(serial, &signal);
         }
-        spec.on = to.map(|to| self.parts.convention.host_name(to));
-        let mut not = self.evacuation.moves.avoided(now());
-        not.retain(|_| to.is_none());
-        not.insert(self.here.node);
-        let Some(behind) = self.hosts_behind(serial, hosts) else {
-            return self.placer.choose(&HostRequest::new(spec, not), hosts, &self.processes);
-        };
-        not.extend(behind);
-        self.placer.choose(&HostRequest::new(spec, not), hosts, &self.processes).map_err(|_| {
-            let text = "it runs a version that is not on all hosts, and the earlier version could lose its values. Finish \
-                        the rollout or roll it back first. See `odeon deployments`";
-            Refusal::new(Reason::NoHost, text)
-        })
+    }
+
+    pub(super) fn answer_when_moved(&self, serial: Serial, report: MoveReport, reply: AdminReply<MoveReport>) {
+        if let Some((name, why)) = blocked_move(serial, self.records, self.processes, &self.evacuation.moves) {
+            return reply(Err(Refusal::new(Reason::NoHost, format!("{name} has not moved yet, because {why}"))));
+        }
+        match self.evacuation.moves.has(serial) {
+            true => self.effects.later(ANSWER_INTERVAL, move |controller| {
+                Departures::of(controller).answer_when_moved(serial, report, reply)
+            }),
+            false => reply(Ok(report)),
+        }
+    }
+}
+
+impl Controller {
+    /// Moves actors with a global name. Those that are starting or stopping are left out.
+    pub(super) fn plan_moves(&mut self, serials: impl IntoIterator<Item = Serial>, plan: MovePlan) {
+        self.evacuation.moves.plan(serials, plan);
+        if !self.polls_moves {
+            self.poll_moves();
+        }
     }
 
     fn poll_moves(&mut self) {
@@ -92,7 +101,7 @@ impl Controller {
                     if let Some(record) = self.records.get(&serial) {
                         self.inspector.report_lost_changes(&self.processes.unsaved_like(record));
                     }
-                    self.signal(serial, &Signal::Kill);
+                    self.effects.signal(serial, &Signal::Kill);
                 }
                 MoveAction::Finished(name, downtime) => {
                     self.parts.metrics.names_moved.add(1);
@@ -112,9 +121,9 @@ impl Controller {
             let hosts = hosts.get_or_insert_with(|| self.hosts());
             self.begin_move(serial, plan, hosts);
         }
-        self.move_traffic.is_polled = self.evacuation.moves.pending() > 0;
-        if self.move_traffic.is_polled {
-            self.later(POLL_INTERVAL, Self::poll_moves);
+        self.polls_moves = self.evacuation.moves.pending() > 0;
+        if self.polls_moves {
+            self.effects.later(POLL_INTERVAL, Self::poll_moves);
         }
     }
 
@@ -132,23 +141,15 @@ impl Controller {
             _ if becomes_dormant => self.here.node,
             // A move to another version on this host waits until that version's worker is running.
             Some(here) => self.processes.runs_type(&record.type_name).then_some(here)?,
-            None => self.next_host(serial, plan.to, hosts).ok()?,
+            None => Destinations::of(self).next_host(serial, plan.to, hosts).ok()?,
         };
         if serial.is_troupe() {
             self.move_troupe(serial, to);
         } else {
-            self.signal(serial, &signal);
+            self.effects.signal(serial, &signal);
         }
         self.evacuation.moves.begin(serial, Departure { name, to, signal, within: plan.within, kind }, now());
         Some(())
-    }
-
-    pub(super) fn on_move_declined(&mut self, process: WorkerId, serial: Serial) {
-        if self.records.in_process(process, serial).is_some()
-            && let Some(signal) = self.evacuation.moves.declined(serial)
-        {
-            self.signal(serial, &signal);
-        }
     }
 
     /// Starts the next instance of an actor on `to`, after the previous instance has stopped.
@@ -156,48 +157,6 @@ impl Controller {
         match record.bid().filter(|_| to != self.here.node) {
             Some(bid) => self.on_name(NameEvent::Leaves { bid, to }),
             None => self.name_again(record, RestartCause::Order),
-        }
-    }
-
-    /// Asks a host to adopt a name, together with those that follow in this turn of the loop.
-    pub(super) fn offer(&mut self, to: NodeId, adoption: Adoption) {
-        if self.move_traffic.offers.is_empty() {
-            enqueue(&self.events, |controller| controller.send_offers());
-        }
-        self.move_traffic.offers.entry(to).or_default().push(adoption);
-    }
-
-    fn send_offers(&mut self) {
-        for (to, adoptions) in mem::take(&mut self.move_traffic.offers) {
-            self.call(
-                to,
-                PeerRequest::Adopt(adoptions.clone()),
-                OFFER_TIMEOUT,
-                Box::new(move |controller, answer| {
-                    let refused = match answer {
-                        Ok(PeerReply::Adopted { refused }) => {
-                            for (name, why) in &refused {
-                                warn!(
-                                    name = &**name,
-                                    host = controller.parts.convention.host_name(to),
-                                    "the actor failed to start on its new host: {why}"
-                                );
-                            }
-                            refused.len()
-                        }
-                        _ => adoptions.len(),
-                    };
-                    if refused > 0 {
-                        controller.rebalancing.decisions.refused(to, now());
-                    }
-                    if refused == adoptions.len() {
-                        controller.evacuation.moves.avoid(to, now());
-                    }
-                    for Adoption { name, epoch, .. } in adoptions {
-                        controller.on_name(NameEvent::Offered { name, epoch });
-                    }
-                }),
-            );
         }
     }
 }

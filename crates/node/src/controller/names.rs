@@ -1,24 +1,22 @@
 //! Executes the decisions of [`odeon_cluster::names`] about global names, and feeds the results back to it.
 
 use super::{
-    ActorRecord, Controller, CreationReply, Placement, StopCause, name_host::NameHost, placer::HostRequest,
-    troupes::TroupeEvent,
+    ActorRecord, Controller, CreationReply, NameLookups, Placement, StopCause, Supervisor, name_host::NameHost,
+    placer::HostRequest, starter::Starter, troupes::TroupeEvent,
 };
 use odeon_cluster::{
-    directory::{Answer, Claim, Command, Denied, Directory, NameRecord},
+    directory::{Answer, Claim, Command, Denied, Directory},
     names::{self, Bid, NameAction, NameEvent, RestartCause, WorkerPlace},
-    tiers::archived_record,
 };
-use odeon_convention::{CallError, ConventionHandle, ProposeError};
+use odeon_convention::{CallError, ProposeError};
 use odeon_protocol::{
-    Address, Direct, NodeId, Reason, Serial, WorkerId,
-    control::{FromAgent, Placed, Refusal},
+    NodeId, Reason, Serial, WorkerId,
+    control::Refusal,
     limits::EPOCHS_PER_GRANT,
     peer::{PeerReply, PeerRequest},
     planted::{self, Fault},
 };
 use odeon_router::{NamePlace, Why};
-use odeon_store::KnownName;
 use std::{collections::VecDeque, sync::Arc};
 use tracing::{debug, info, warn};
 
@@ -95,45 +93,6 @@ impl Controller {
         }
         self.on_name(NameEvent::Again { bid, after });
     }
-
-    pub(super) fn on_find(&self, process: WorkerId, request: u64, name: &Arc<str>) {
-        let reply = |result| self.parts.router.control(process, &FromAgent::Found { request, result });
-        if let Some(serial) = self.names.held(name) {
-            let record =
-                self.records.get(&serial).ok_or_else(|| Refusal::new(Reason::NoSuchActor, "the actor has just exited"));
-            return reply(
-                record.map(|record| Some(record.placement(self.here.place(serial), &self.parts.config.name).placed)),
-            );
-        }
-        if let Some(record) = self.parts.convention.directory(|directory| directory.name(name).cloned()) {
-            return reply(Ok(Some(found(&self.parts.convention, &record))));
-        }
-        self.read_name(name.clone(), move |controller, read| {
-            let result = read.map(|record| record.map(|record| found(&controller.parts.convention, &record)));
-            controller.parts.router.control(process, &FromAgent::Found { request, result });
-        });
-    }
-
-    /// Reads a name linearizably. An archived actor gets a dormant record that is derived from its name.
-    fn read_name(
-        &self,
-        name: Arc<str>,
-        then: impl FnOnce(&mut Self, Result<Option<NameRecord>, Refusal>) + Send + 'static,
-    ) {
-        let states = self.parts.states.clone();
-        let asked = name.clone();
-        self.begin(async move { states.look_up(&asked).await }, move |controller, known| {
-            let record = known.map(|known| match known? {
-                KnownName::Recorded(record) => Some(*record),
-                KnownName::Archived => {
-                    let spec = names::by_key(&name)?;
-                    let policy = controller.processes.types.policy_of(&spec);
-                    Some(NameRecord { host: controller.here.node, ..archived_record(name, spec, policy) })
-                }
-            });
-            then(controller, record);
-        });
-    }
 }
 
 /// Carrying out actions.
@@ -141,13 +100,12 @@ impl Controller {
     fn act_on_name(&mut self, action: NameAction<CreationReply>) {
         match action {
             NameAction::Read { name } => {
-                self.read_name(name.clone(), move |controller, record| {
-                    controller.on_name(NameEvent::Read { name, record })
-                });
+                NameLookups::of(self)
+                    .read(name.clone(), move |controller, record| controller.on_name(NameEvent::Read { name, record }));
             }
             NameAction::ChooseHost { search, bid, spec, not } => {
                 let then = move |controller: &mut Self, chosen: Result<(NodeId, HostRequest), Refusal>| {
-                    let chosen = chosen.map(|(host, wish)| (host, wish.spec));
+                    let chosen = chosen.map(|(host, wanted)| (host, wanted.spec));
                     controller.on_name(NameEvent::HostChosen { search, bid, chosen });
                 };
                 self.choose_host(HostRequest::new(spec, not), Box::new(then));
@@ -158,22 +116,22 @@ impl Controller {
                 let place = PeerRequest::Place { spec: Box::new(spec), intent };
                 let peer = (host, convention.link_peer(host));
                 let answer = async move { convention.call_over_link(peer, place, within).await };
-                self.begin(answer, move |controller, answer| {
+                self.effects.begin(answer, move |controller, answer| {
                     let answer = placed(host, answer);
                     controller.on_name(NameEvent::HostAnswered { name, request, host, answer });
                 });
             }
-            NameAction::Offer { to, adoption } => self.offer(to, adoption),
+            NameAction::Offer { to, adoption } => self.offers.add(&self.effects, to, adoption),
             NameAction::Claim(bid) => self.find_worker_and_claim(bid),
             NameAction::Start { bid, seat, epoch } => {
                 let record = ActorRecord::named(&bid, epoch, seat.worker);
                 match record.policy.troupe {
                     Some(_) => self.start_named_troupe(&bid.name, seat.serial, record),
-                    None => self.start(seat.serial, record, seat.spare_epochs),
+                    None => Starter::of(self).start(seat.serial, record, seat.spare_epochs),
                 }
             }
             NameAction::Tell { command, then } => {
-                self.propose(
+                self.effects.propose(
                     command.clone(),
                     Box::new(move |controller, answer| {
                         if let Err(error) = &answer
@@ -186,7 +144,7 @@ impl Controller {
                 );
             }
             NameAction::Wake { name, after, wake } => {
-                self.later(after, move |controller| controller.on_name(NameEvent::Woken { name, wake }));
+                self.effects.later(after, move |controller| controller.on_name(NameEvent::Woken { name, wake }));
             }
             NameAction::Reply { reply, outcome } => reply(outcome),
             NameAction::Resolved { name, place, epoch } => {
@@ -248,11 +206,11 @@ impl Controller {
         if planted::is(Fault::ClaimAfterStart) {
             let epoch = convention.directory(Directory::epoch) + 1;
             self.on_name(NameEvent::Claimed { bid, seat, answer: Ok(Answer::Granted { epoch }) });
-            return self.propose(Command::Claim(claim), Box::new(|_, _| {}));
+            return self.effects.propose(Command::Claim(claim), Box::new(|_, _| {}));
         }
         self.parts.router.hold(serial);
         let command = if spare_epochs == 0 { Command::Claim(claim) } else { Command::ClaimEpochs(claim) };
-        self.propose(
+        self.effects.propose(
             command,
             Box::new(move |controller, answer| {
                 // A grant is void if its lease was lost in the meantime. By now the name is unplaced or belongs to another host.
@@ -266,20 +224,10 @@ impl Controller {
                 // If the name was granted, the process has been told to start the actor, so later messages arrive after that order.
                 controller.parts.router.release(serial);
                 if controller.records.get(&serial).is_none_or(|record| record.worker != worker) {
-                    controller.release_dedicated(worker);
+                    Supervisor::of(controller).release_dedicated(worker);
                 }
             }),
         );
-    }
-}
-
-/// Returns the reply to a search that has found this record.
-fn found(convention: &ConventionHandle, record: &NameRecord) -> Placed {
-    let (hint, epoch) = record.holder.map_or((Direct::NONE, 0), |holder| (holder, record.epoch));
-    Placed {
-        address: Address::Named { name: record.name.clone(), starts: false, hint, epoch },
-        created: false,
-        host: convention.host_name(record.host),
     }
 }
 

@@ -89,11 +89,11 @@ impl<T> Placer<T> {
     /// Chooses a host, and counts the actor there until that host reports its load again.
     pub(super) fn choose(
         &mut self,
-        wish: &HostRequest,
+        wanted: &HostRequest,
         hosts: &[HostView],
         processes: &ProcessTable,
     ) -> Result<NodeId, Refusal> {
-        let HostRequest { spec, not, own, .. } = wish;
+        let HostRequest { spec, not, own, .. } = wanted;
         let requires = processes.types.requires_of(spec)?;
         let type_name = &spec.type_name;
         let on = spec.on.as_deref();
@@ -144,17 +144,17 @@ impl<T> Placer<T> {
     }
 
     /// Returns whether the creation may keep waiting for a suitable host.
-    pub(super) fn may_wait(&self, wish: &HostRequest) -> bool {
-        self.waiting.len() < CREATIONS_WAITING_MAX && wish.since.elapsed() < host_wait(&wish.spec)
+    pub(super) fn may_wait(&self, wanted: &HostRequest) -> bool {
+        self.waiting.len() < CREATIONS_WAITING_MAX && wanted.since.elapsed() < host_wait(&wanted.spec)
     }
 
-    pub(super) fn wait(&mut self, wish: HostRequest, then: T) {
-        self.waiting.push((wish, then));
+    pub(super) fn wait(&mut self, wanted: HostRequest, then: T) {
+        self.waiting.push((wanted, then));
     }
 
     /// Takes the waiting creations for another attempt. The hosts that refused them are asked again, because they may have changed.
     pub(super) fn take_waiting(&mut self) -> Vec<(HostRequest, T)> {
-        self.waiting.iter_mut().for_each(|(wish, _)| wish.not.clear());
+        self.waiting.iter_mut().for_each(|(wanted, _)| wanted.not.clear());
         std::mem::take(&mut self.waiting)
     }
 }
@@ -171,7 +171,7 @@ mod tests {
     use odeon_cluster::names::by_key;
     use tokio::time::advance;
 
-    fn wish(timeout: Duration) -> HostRequest {
+    fn request(timeout: Duration) -> HostRequest {
         HostRequest::new(
             Spec { remaining_ms: timeout.as_millis() as u32, ..by_key("t/key").unwrap() },
             [NodeId(2)].into(),
@@ -181,8 +181,8 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_creation_waits_only_for_the_part_of_its_timeout_beyond_the_default() {
         let placer = Placer::<()>::new("h1".into());
-        let patient = wish(TELL_WAIT * 3);
-        assert!(!placer.may_wait(&wish(TELL_WAIT)) && placer.may_wait(&patient));
+        let patient = request(TELL_WAIT * 3);
+        assert!(!placer.may_wait(&request(TELL_WAIT)) && placer.may_wait(&patient));
         advance(TELL_WAIT * 2).await;
         assert!(!placer.may_wait(&patient));
         assert_eq!(wait_of(&patient.spent().spec), TELL_WAIT);
@@ -191,10 +191,10 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn waiting_creations_are_limited_and_try_every_host_again() {
         let mut placer = Placer::new("h1".into());
-        (0..CREATIONS_WAITING_MAX).for_each(|_| placer.wait(wish(TELL_WAIT * 2), ()));
-        assert!(!placer.may_wait(&wish(TELL_WAIT * 2)));
-        assert!(placer.take_waiting().iter().all(|(wish, ())| wish.not.is_empty()));
-        assert!(placer.may_wait(&wish(TELL_WAIT * 2)));
+        (0..CREATIONS_WAITING_MAX).for_each(|_| placer.wait(request(TELL_WAIT * 2), ()));
+        assert!(!placer.may_wait(&request(TELL_WAIT * 2)));
+        assert!(placer.take_waiting().iter().all(|(request, ())| request.not.is_empty()));
+        assert!(placer.may_wait(&request(TELL_WAIT * 2)));
     }
 
     #[tokio::test(start_paused = true)]
@@ -212,19 +212,21 @@ mod tests {
     fn a_refusal_distinguishes_an_unknown_type_from_one_under_review() {
         let mut placer = Placer::<()>::new("h1".into());
         let mut processes = ProcessTable::default();
-        assert_eq!(placer.choose(&wish(TELL_WAIT), &[], &processes).unwrap_err().reason, Reason::NoSuchType);
+        assert_eq!(placer.choose(&request(TELL_WAIT), &[], &processes).unwrap_err().reason, Reason::NoSuchType);
         add_worker(&mut processes, UNIT, PROCESS, &["t"]);
         processes.gate.hold(PROCESS);
-        assert!(placer.choose(&wish(TELL_WAIT), &[], &processes).unwrap_err().text.contains("still being reviewed"));
+        assert!(placer.choose(&request(TELL_WAIT), &[], &processes).unwrap_err().text.contains("still being reviewed"));
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_creation_waits_briefly_for_news_of_other_hosts() {
         let hosts = [1, 2].map(|node| HostView { node: NodeId(node), liveness: Liveness::Up, ..HostView::default() });
-        let wish = wish(TELL_WAIT);
+        let request = request(TELL_WAIT);
         let processes = ProcessTable::default();
-        assert!(wish.may_learn(NodeId(1), &hosts, &processes) && !wish.may_learn(NodeId(1), &hosts[..1], &processes));
+        assert!(
+            request.may_learn(NodeId(1), &hosts, &processes) && !request.may_learn(NodeId(1), &hosts[..1], &processes)
+        );
         advance(FACTS_WAIT).await;
-        assert!(!wish.may_learn(NodeId(1), &hosts, &processes));
+        assert!(!request.may_learn(NodeId(1), &hosts, &processes));
     }
 }

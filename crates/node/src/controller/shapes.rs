@@ -1,6 +1,6 @@
 //! Stores the message schemas of this host's processes, even after the processes exit, and fetches schemas from other hosts for them.
 
-use super::Controller;
+use super::Effects;
 use odeon_convention::ConventionHandle;
 use odeon_protocol::{
     NodeId, WorkerId,
@@ -54,14 +54,13 @@ impl KeptShapes {
             self.bytes -= ENTRY_BYTES + oldest.len();
         }
     }
-}
 
-impl Controller {
-    pub(super) fn on_find_shape(&self, process: WorkerId, fingerprint: u64, sender: NodeId) {
-        if let shape @ Some(_) = self.shapes.get(fingerprint) {
-            return self.parts.router.control(process, &FromAgent::Shape { fingerprint, shape });
+    /// Sends a schema to a process, and first fetches it if this host lacks it.
+    pub(super) fn find(&self, effects: &Effects, process: WorkerId, fingerprint: u64, sender: NodeId) {
+        if let shape @ Some(_) = self.get(fingerprint) {
+            return effects.router.control(process, &FromAgent::Shape { fingerprint, shape });
         }
-        self.begin(fetch(self.parts.convention.clone(), fingerprint, sender), move |controller, shape| {
+        effects.begin(fetch(effects.convention.clone(), fingerprint, sender), move |controller, shape| {
             if let Some(shape) = shape.clone() {
                 controller.shapes.keep(NamedShape { fingerprint, shape });
             }

@@ -1,6 +1,6 @@
 //! Carries out the steps of a [`Shutdown`], which `odeon leave` also begins.
 
-use super::{Controller, admin::AdminReply, watch::is_alone};
+use super::{Controller, Supervisor, admin::AdminReply, watch::is_alone};
 use crate::operator::Removal;
 use odeon_cluster::{
     Liveness,
@@ -15,7 +15,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(10);
 impl Controller {
     /// Stops every actor, leaves the cluster and replies. The agent then exits.
     pub(super) fn leave(&self, removal: Removal, reply: AdminReply<LeaveReply>) {
-        self.begin(self.operator.clone().prepare_to_leave(removal), |controller, prepared| match prepared {
+        self.effects.begin(self.operator.clone().prepare_to_leave(removal), |controller, prepared| match prepared {
             Ok(()) if controller.leaving.is_none() => {
                 controller.leaving = Some(reply);
                 controller.parts.stop.cancel();
@@ -33,7 +33,7 @@ impl Controller {
         });
         if self.evacuation.shutdown.replace(shutdown).is_none() {
             self.publish_facts();
-            self.stop_attached();
+            Supervisor::of(self).stop_attached();
         }
         let may_move = !self.stopping
             && shutdown.may_move(now())
@@ -47,9 +47,12 @@ impl Controller {
         let waits = may_move && shutdown.waits_for_moves(now(), self.evacuation.moves.pending());
         self.evacuation.shutdown = Some(shutdown);
         if !waits && !self.stopping && self.processes.attached().is_empty() {
-            self.stop_workers();
+            self.stopping = true;
+            self.publish_facts();
+            self.remote_clients.close(&self.parts.kit);
+            Supervisor::of(self).stop_workers();
         }
-        self.later(POLL_INTERVAL, Self::shut_down);
+        self.effects.later(POLL_INTERVAL, Self::shut_down);
     }
 
     /// Returns whether the agent has stopped.
@@ -61,7 +64,7 @@ impl Controller {
         {
             return false;
         }
-        self.publish_load();
+        self.processes.publish_load(&self.records, &self.parts);
         let convention = &self.parts.convention;
         let mut others = self.hosts();
         others.retain(|host| host.node != self.here.node && host.liveness == Liveness::Up);

@@ -1,14 +1,14 @@
 //! The controller's periodic work.
 
-use super::{Controller, reports::OwnHost};
-use odeon_cluster::{Liveness, Load, names::NameEvent};
+use super::{Controller, Tiers, rebalance::Balancer, reports::OwnHost};
+use odeon_cluster::{Liveness, names::NameEvent};
 use odeon_protocol::Time;
 
 impl Controller {
     pub(super) fn on_tick(&mut self) {
         let convention = self.parts.convention.clone();
         self.parts.router.spawn(async move { convention.serves() });
-        self.publish_load();
+        self.processes.publish_load(&self.records, &self.parts);
         if self.reporter.take_cluster_change() {
             self.on_cluster_change();
         }
@@ -21,12 +21,12 @@ impl Controller {
         }
         self.processes.sum_messages(&self.parts.metrics);
         *self.parts.metrics.unsaved.lock() = self.processes.unsaved();
-        self.tell_lost_clients();
+        self.losses.tell_of_clients(&self.effects, &self.watched);
         self.reconcile_troupes();
         self.reconcile_drain();
-        self.archive_due();
-        self.rebalance_if_due();
-        self.balance_load_if_due();
+        Tiers::of(self).archive_due();
+        Balancer::of(self).rebalance_if_due();
+        Balancer::of(self).balance_load_if_due();
         self.reconcile_deployments();
         self.dead_letters.announce();
         self.remote_clients.disconnect_invalid(&self.parts.convention, &self.parts.router);
@@ -49,16 +49,5 @@ impl Controller {
         if !self.stopping {
             self.reporter.record_changes(OwnHost::new(&self.processes, self.capabilities.effective()));
         }
-    }
-
-    pub(super) fn publish_load(&mut self) {
-        self.processes.count_actors(&self.records);
-        let load = Load {
-            actors: self.processes.workers.values().map(|worker| worker.actors).sum(),
-            waiting: self.processes.workers.values().map(|worker| worker.waiting).sum(),
-            workers: u32::try_from(self.processes.workers.len()).unwrap_or(u32::MAX),
-            cores: self.parts.cores,
-        };
-        self.parts.convention.set_load(load);
     }
 }

@@ -5,7 +5,7 @@
 //! - **U-3.** A named actor restarts under its name as soon as there is a suitable host. A troupe stays with its keeper, and its members
 //!   are placed again on demand.
 
-use super::{ActorRecord, Controller, Here, Records, StopCause};
+use super::{ActorRecord, Effects, Here, Records, StopCause};
 use odeon_cluster::{capability::Map, requirement::Requirement};
 use odeon_protocol::{Serial, control::Signal, limits::STOP_GRACE};
 use std::collections::BTreeMap;
@@ -14,31 +14,27 @@ use tracing::warn;
 /// The maximum number of actors that one log line lists.
 const SHOWN: usize = 5;
 
-impl Controller {
+impl Records {
     /// Stops the local actors whose requirements this host does not meet.
-    pub(super) fn end_unfit(&mut self) {
-        if self.stopping {
-            return;
-        }
-        let unfit = unfit(self.records.iter(), self.capabilities.effective());
+    pub(super) fn end_unfit(&mut self, effects: &Effects, capabilities: &Map) {
+        let unfit = unfit(self.iter(), capabilities);
         if unfit.is_empty() {
             return;
         }
-        warn_of(&self.records, self.here, &unfit);
+        warn_of(self, effects.here, &unfit);
         let serials: Vec<Serial> = unfit.iter().map(|(serial, _)| *serial).collect();
         for (serial, lacks) in unfit {
-            if let Some(record) = self.records.get_mut(&serial) {
+            if let Some(record) = self.get_mut(&serial) {
                 record.unfit = Some(lacks);
             }
-            self.signal(serial, &Signal::Stop);
+            effects.signal(serial, &Signal::Stop);
         }
-        self.later(STOP_GRACE, move |controller| controller.kill_unfit(&serials));
+        effects.later(STOP_GRACE, move |controller| controller.records.kill_unfit(&controller.effects, &serials));
     }
 
-    fn kill_unfit(&self, serials: &[Serial]) {
-        let here =
-            serials.iter().filter(|serial| self.records.get(serial).is_some_and(|record| record.unfit.is_some()));
-        here.for_each(|serial| self.signal(*serial, &Signal::Kill));
+    fn kill_unfit(&self, effects: &Effects, serials: &[Serial]) {
+        let here = serials.iter().filter(|serial| self.get(serial).is_some_and(|record| record.unfit.is_some()));
+        here.for_each(|serial| effects.signal(*serial, &Signal::Kill));
     }
 }
 

@@ -12,7 +12,7 @@ mod table;
 
 pub(super) use table::Children;
 
-use super::{Controller, CreationReply, RETRY_DELAY, enqueue, troupes::TroupeEvent};
+use super::{Controller, CreationReply, Effects, RETRY_DELAY, enqueue, troupes::TroupeEvent};
 use odeon_convention::CALL_WAIT;
 use odeon_protocol::{
     Address, Boot, Direct, ExitCause,
@@ -22,22 +22,22 @@ use odeon_protocol::{
 use table::{Incarnation, Route};
 use tracing::info;
 
-impl Controller {
+impl Children {
     /// Remembers a child that is placed on another host, so that its parent learns of that host's loss.
-    pub(super) fn track_remote_child(&mut self, spec: &Spec, reply: CreationReply) -> CreationReply {
+    pub(super) fn track_remote(&mut self, effects: &Effects, spec: &Spec, reply: CreationReply) -> CreationReply {
         let parent = spec.parent;
-        if !self.here.contains(parent) {
+        if !effects.here.contains(parent) {
             return reply;
         }
-        let me = self.here.node;
-        let events = self.events.clone();
-        let creation = self.children.creations.begin();
+        let me = effects.here.node;
+        let events = effects.events.clone();
+        let creation = self.creations.begin();
         Box::new(move |result| {
             let away = result.as_ref().ok().filter(|placement| {
                 placement.placed.created && placement.place.node != me && !placement.place.is_none()
             });
             let away = away.map(|placement| (placement.place, placement.placed.address.clone()));
-            let note = move |controller: &mut Self| {
+            let note = move |controller: &mut Controller| {
                 if let Some((place, child)) = away {
                     controller.note_remote_child(parent, child, place);
                 }
@@ -48,6 +48,31 @@ impl Controller {
         })
     }
 
+    /// Sends the next batch of exit notifications, unless a batch is in flight.
+    fn send_ends(&mut self, effects: &Effects, to: Incarnation) {
+        let boot = effects.here.boot;
+        let Some((first, ends)) = self.begin_batch(to) else { return };
+        let count = ends.len();
+        let request = PeerRequest::ChildrenEnded { boot, of: to.1, first, ends };
+        effects.call(
+            to.0,
+            request,
+            CALL_WAIT,
+            Box::new(move |controller, answer| {
+                let has_arrived = matches!(answer, Ok(PeerReply::Done));
+                match controller.children.end_batch(to, if has_arrived { count } else { 0 }) {
+                    true if has_arrived => controller.children.send_ends(&controller.effects, to),
+                    true => controller
+                        .effects
+                        .later(RETRY_DELAY, move |controller| controller.children.send_ends(&controller.effects, to)),
+                    false => {}
+                }
+            }),
+        );
+    }
+}
+
+impl Controller {
     pub(super) fn note_remote_child(&mut self, parent: Direct, child: Address, place: Direct) {
         let is_dead = self.watched.is_dead(place.node, place.boot);
         if let Some(lost) = self.children.placed(parent, child, place, is_dead) {
@@ -77,33 +102,12 @@ impl Controller {
         }
         match self.children.route(self.here, ChildEnd { parent, child, cause }) {
             Route::Local(end) => self.tell_end(end),
-            Route::Queued(to) => self.send_ends(to),
+            Route::Queued(to) => self.children.send_ends(&self.effects, to),
             Route::Overflow(ChildEnd { child, .. }) => {
                 tracing::error!(%parent, %child, "exit notification dropped: queue to parent's host is full")
             }
             Route::Nowhere => {}
         }
-    }
-
-    /// Sends the next batch of exit notifications, unless a batch is in flight.
-    fn send_ends(&mut self, to: Incarnation) {
-        let boot = self.here.boot;
-        let Some((first, ends)) = self.children.begin_batch(to) else { return };
-        let count = ends.len();
-        let request = PeerRequest::ChildrenEnded { boot, of: to.1, first, ends };
-        self.call(
-            to.0,
-            request,
-            CALL_WAIT,
-            Box::new(move |controller, answer| {
-                let has_arrived = matches!(answer, Ok(PeerReply::Done));
-                match controller.children.end_batch(to, if has_arrived { count } else { 0 }) {
-                    true if has_arrived => controller.send_ends(to),
-                    true => controller.later(RETRY_DELAY, move |controller| controller.send_ends(to)),
-                    false => {}
-                }
-            }),
-        );
     }
 
     /// Handles another agent incarnation's exit notifications for children of local actors.

@@ -2,17 +2,19 @@
 
 use super::{
     Service,
-    succession::Succession,
+    grace::Grace,
+    reviews::Reviews,
     units::{configured_with, family_of},
 };
 use crate::{
     config::WorkerCommand,
     controller::{
-        ActorRecord, Controller,
+        ActorRecord, Controller, Supervisor,
+        moves::Departures,
         processes::{ProcessTable, WorkerUnit},
         records::Records,
+        unsaved::StopChecks,
     },
-    deployments::review::{Review, ReviewError},
     workers::{BundleLaunch, UnitOrder, WorkerLaunch},
     workflows::Workflows,
 };
@@ -20,14 +22,13 @@ use odeon_cluster::{
     Directory,
     evacuation::{Departure, MoveKind, MovePlan},
     names::NameEvent,
-    rollout::{Census, Evacuate, Failure, RolloutAction, RolloutDuty, RolloutEvent},
+    rollout::{Census, Evacuate, Failure, RolloutAction, RolloutEvent},
 };
 use odeon_convention::ConventionHandle;
 use odeon_protocol::{
     Serial,
     activity::Discard,
-    control::{FromAgent, Signal, TypeInfo},
-    erase::CollectTree,
+    control::{FromAgent, Signal},
     order,
     rollout::FailureMark,
 };
@@ -109,18 +110,20 @@ impl Controller {
             }
             RolloutAction::Stop(id) | RolloutAction::Kill(id) => {
                 let order = if action == RolloutAction::Stop(id) { UnitOrder::Stop } else { UnitOrder::Kill };
-                family_of(&self.processes.units, id).into_iter().for_each(|(unit, _)| self.order(unit, order));
-                self.announce_stop(name);
+                family_of(&self.processes.units, id)
+                    .into_iter()
+                    .for_each(|(unit, _)| Supervisor::of(self).order(unit, order));
+                Grace::of(self).announce_stop(name);
             }
             RolloutAction::Evacuate(id, order) => {
                 let census = self.evacuate(name, id, order);
                 self.deployments.handle(name, RolloutEvent::Counted(id, census));
             }
-            RolloutAction::Check(id) => self.begin_review(name.to_owned(), id),
+            RolloutAction::Check(id) => Reviews::of(self).review_version(name.to_owned(), id),
             RolloutAction::AskForFailures => {
                 let name = name.to_owned();
                 let known = known_failures(self.parts.convention.clone(), self.parts.workflows.clone(), name.clone());
-                self.begin(known, move |controller, marks| {
+                self.effects.begin(known, move |controller, marks| {
                     controller.deployments.handle(&name, RolloutEvent::OthersFailures(marks));
                     controller.reconcile_deployments();
                 });
@@ -137,7 +140,8 @@ impl Controller {
         {
             // Let the actors move without the changes that they cannot save.
             let protected = processes.iter().copied().filter(|process| self.processes.is_protected(*process));
-            self.tell_discard(&Vec::from_iter(protected), Discard::All);
+            let protected = Vec::from_iter(protected);
+            StopChecks::of(self).tell_discard(&protected, Discard::All);
         }
         let Some(rollout) = self.deployments.by_name.get(name).map(|deployment| &deployment.rollout) else {
             return Census::default();
@@ -164,7 +168,7 @@ impl Controller {
                     Departure { name, to: me, signal: Signal::Kill, within: order.within, kind: MoveKind::Required },
                     now(),
                 );
-                self.signal(*serial, &Signal::Kill);
+                self.effects.signal(*serial, &Signal::Kill);
             }
         }
         self.publish_facts();
@@ -173,67 +177,13 @@ impl Controller {
         let plan = MovePlan { to, within: order.within, kind: MoveKind::Required };
         self.plan_moves(moved, plan);
         self.plan_moves(released, MovePlan { kind: MoveKind::Release, ..plan });
-        self.end_anonymous(|record| is_own(record) && record.troupe().is_none(), order.anonymous_until);
+        Departures::of(self).end_anonymous(|record| is_own(record) && record.troupe().is_none(), order.anonymous_until);
         let is_replacing = self.replace_members(&processes, &offered_types, order);
         let actors: u64 = processes.iter().map(|process| self.records.on_worker(*process)).sum();
         let is_awaited = named.iter().any(|serial| self.evacuation.moves.has(*serial)) || actors > named.len() as u64;
         let has_unsaved = processes.iter().any(|process| self.processes.is_protected(*process));
-        let has_open_requests = self.grant_grace((name, id), &processes, order.grace_left, !is_awaited);
+        let has_open_requests = Grace::of(self).grant(name, id, &processes, order.grace_left, !is_awaited);
         Census { names: named.len(), starting, is_awaited, has_unsaved, is_replacing, has_open_requests }
-    }
-
-    fn begin_review(&mut self, name: String, id: u32) {
-        let Some(duty) =
-            self.deployments.by_name.get(&name).and_then(|deployment| deployment.rollout.duty().rollout.clone())
-        else {
-            return;
-        };
-        let attempt = duty.attempt;
-        let review = self.review_of(&name, id, duty);
-        self.begin(async move { review?.run().await }, move |controller, reviewed| {
-            let Some(unit) = controller.processes.units.get_mut(&id) else { return };
-            unit.schema = reviewed.as_ref().ok().cloned();
-            // The worker has reported which types are durable before it described them.
-            let types = reviewed.and_then(|_| {
-                let worker = unit
-                    .worker
-                    .and_then(|worker| controller.processes.workers.get(&worker))
-                    .ok_or(ReviewError::WorkerExited)?;
-                let is_movable =
-                    |info: &TypeInfo| info.policy.troupe.is_some() || worker.keeps_or_has_no_state(&info.name);
-                Ok(worker.types.iter().map(|info| (info.name.clone(), is_movable(info))).collect_tree())
-            });
-            let types = types.map_err(|error| error.to_string());
-            controller.deployments.handle(&name, RolloutEvent::Checked(id, attempt, types));
-            controller.reconcile_deployments();
-        });
-    }
-
-    fn review_of(&mut self, name: &str, id: u32, duty: RolloutDuty) -> Result<Review, ReviewError> {
-        let deployment = self.deployments.by_name.get(name).ok_or(ReviewError::WorkerExited)?;
-        let mut succession = Succession::of(&self.processes, id, deployment.rollout.offered())?;
-        succession.note_anonymous(&self.records, duty.terms.is_rollback);
-        let Succession { new, old, processes, notes } = succession;
-        Ok(Review {
-            convention: self.parts.convention.clone(),
-            router: self.parts.router.clone(),
-            states: self.parts.states.clone(),
-            questions: self.deployments.questions.clone(),
-            schemas: self.parts.schemas.clone(),
-            state: deployment.review.clone(),
-            name: name.to_owned(),
-            duty,
-            outdated: deployment.rollout.needs_rebuilding().map(|(number, _)| number),
-            new,
-            old,
-            notes,
-            // A `--worker` may still have the permission of an earlier command.
-            unsaved: self.check_workers(&processes, None, Some(Discard::Nothing)),
-            discards_unsaved: self
-                .parts
-                .convention
-                .directory(|directory| self.deployments.is_discarding(directory, name)),
-        })
     }
 }
 

@@ -1,10 +1,10 @@
 //! Keeps a worker from loading a state of which it would lose a value, while another version of its deployment runs too.
 
 use super::GATE_REQUEST;
-use crate::controller::Controller;
-use odeon_cluster::{HostView, rollout::WorkerSchema, table::Pages};
+use crate::controller::{Parts, Records, processes::ProcessTable};
+use odeon_cluster::{rollout::WorkerSchema, table::Pages};
 use odeon_protocol::{
-    NodeId, Reason, Serial, WorkerId,
+    Reason, WorkerId,
     control::{FromAgent, Refusal},
 };
 use std::sync::Arc;
@@ -48,38 +48,35 @@ impl LossCheck {
     }
 }
 
-impl Controller {
-    /// Returns the hosts to which a durable actor must not move, because their version could lose its values.
-    pub(in crate::controller) fn hosts_behind(&self, serial: Serial, hosts: &[HostView]) -> Option<Vec<NodeId>> {
-        let record = self.records.get(&serial).filter(|record| record.is_durable(&self.processes.workers))?;
-        let launch = &self.processes.units.get(&self.processes.workers.get(&record.worker)?.unit)?.launch;
-        let version = launch.version.as_ref()?;
-        let behind = self.parts.convention.directory(|directory| directory.hosts_behind(&launch.name, version, hosts));
-        (!behind.is_empty()).then_some(behind)
-    }
-
-    pub(in crate::controller) fn load_check(&mut self, process: WorkerId, name: &str) -> LoadCheck {
-        let Some(worker) = self.processes.workers.get_mut(&process) else { return LoadCheck::NotNeeded };
-        let Some(launch) = self.processes.units.get(&worker.unit).map(|unit| &unit.launch) else {
-            return LoadCheck::NotNeeded;
+impl LoadCheck {
+    pub(in crate::controller) fn of(
+        parts: &Parts,
+        processes: &mut ProcessTable,
+        records: &Records,
+        process: WorkerId,
+        name: &str,
+    ) -> Self {
+        let Some(worker) = processes.workers.get_mut(&process) else { return Self::NotNeeded };
+        let Some(launch) = processes.units.get(&worker.unit).map(|unit| &unit.launch) else {
+            return Self::NotNeeded;
         };
         let is_needed = launch.version.as_ref().is_some_and(|version| {
-            self.parts.convention.directory(|directory| directory.may_lose_values(&launch.name, version))
+            parts.convention.directory(|directory| directory.may_lose_values(&launch.name, version))
         });
-        let Some((_, record)) = is_needed.then(|| self.records.of_name(name).next()).flatten() else {
-            return LoadCheck::NotNeeded;
+        let Some((_, record)) = is_needed.then(|| records.of_name(name).next()).flatten() else {
+            return Self::NotNeeded;
         };
         match &worker.description {
-            Description::Known(schema) => LoadCheck::Needed(LossCheck {
+            Description::Known(schema) => Self::Needed(LossCheck {
                 schema: schema.clone(),
-                pages: self.parts.states.pages(name.into(), record.type_name.clone()),
+                pages: parts.states.pages(name.into(), record.type_name.clone()),
                 deployment: launch.name.clone(),
             }),
-            Description::Requested => LoadCheck::AwaitsSchema,
+            Description::Requested => Self::AwaitsSchema,
             Description::Unknown => {
                 worker.description = Description::Requested;
-                self.parts.router.control(process, &FromAgent::Describe { request: GATE_REQUEST });
-                LoadCheck::AwaitsSchema
+                parts.router.control(process, &FromAgent::Describe { request: GATE_REQUEST });
+                Self::AwaitsSchema
             }
         }
     }

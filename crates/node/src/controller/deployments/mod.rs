@@ -4,6 +4,7 @@ mod actions;
 mod gate;
 mod grace;
 mod mixed;
+mod reviews;
 mod status;
 mod succession;
 mod table;
@@ -97,7 +98,7 @@ impl Controller {
                 }
             }
             if let Some(step) = self.deployments.next_step(&directory, &name, &self.parts.convention, &fetches) {
-                self.propose(step, Box::new(move |controller, _| controller.deployments.step_finished(&name)));
+                self.effects.propose(step, Box::new(move |controller, _| controller.deployments.step_finished(&name)));
             }
         }
         self.reporter.deployment_problems = self.deployments.problems(&directory, &fetches);

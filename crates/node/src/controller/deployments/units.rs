@@ -1,17 +1,11 @@
 //! Which workers belong to a version, and which ones from `--worker` it replaces.
 
 use super::table::Replacement;
-use crate::{
-    controller::{Controller, processes::WorkerUnit},
-    workers::{AdmissionError, UnitOrder, WorkerLaunch, listeners::DeployedListeners},
-};
+use crate::controller::{Controller, processes::WorkerUnit};
 use odeon_cluster::rollout::{RolloutAction, RolloutEvent};
-use odeon_protocol::{
-    WorkerId,
-    control::{Hello, TypeInfo},
-};
+use odeon_protocol::WorkerId;
 use std::collections::BTreeMap;
-use tracing::{info, warn};
+use tracing::info;
 
 /// Whether a unit takes new actors.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -65,45 +59,5 @@ impl Controller {
             self.carry_out(name, RolloutAction::Retire(*id));
         }
         !replaced.is_empty()
-    }
-
-    /// Decides whether the deployments admit the worker of this unit. A deployed worker gets the name of its deployment.
-    pub(in crate::controller) fn admit_deployed(
-        &mut self,
-        id: u32,
-        hello: &mut Hello,
-    ) -> Result<DeployedListeners, AdmissionError> {
-        let Some(launch) = self.processes.units.get(&id).map(|unit| unit.launch.clone()) else {
-            return Ok(DeployedListeners::default());
-        };
-        let shares_a_type = |unit: &WorkerUnit| hello.types.iter().any(|info| unit.types.contains(&info.name));
-        let is_version = |unit: &WorkerUnit| match (&launch.version, &unit.launch.version) {
-            (Some(_), Some(_)) => unit.launch.name == launch.name,
-            (Some(_), None) => shares_a_type(unit),
-            (None, _) => unit.service != Service::Offered && shares_a_type(unit),
-        };
-        let other_versions =
-            self.processes.units.values().filter(|unit| is_version(unit)).map(|unit| unit.first).collect();
-        if let WorkerLaunch { name, version: Some(version), .. } = launch {
-            hello.name = name;
-            return Ok(DeployedListeners { other_versions, addresses: version.settings.listen.clone() });
-        }
-        let deployments = self.parts.convention.directory(|directory| directory.deployments().clone());
-        let owner_of = |info: &TypeInfo| deployments.iter().find(|(_, record)| record.types.contains_key(&info.name));
-        let Some((own, (owner, record))) = hello.types.iter().find_map(|info| Some((&info.name, owner_of(info)?)))
-        else {
-            return Ok(DeployedListeners { other_versions, ..DeployedListeners::default() });
-        };
-        if self.parts.config.workers.contains(&launch.command)
-            && hello.types.iter().all(|info| record.types.contains_key(&info.name))
-        {
-            warn!(
-                deployment = owner,
-                "the deployment has replaced the worker {}. Remove its --worker setting",
-                launch.program().display()
-            );
-            self.order_siblings(id, UnitOrder::Stop);
-        }
-        Err(AdmissionError::TypeIsDeployed { type_name: own.clone(), owner: owner.clone() })
     }
 }

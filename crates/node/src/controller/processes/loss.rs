@@ -1,17 +1,16 @@
 //! Handles processes that have exited or have to be stopped.
 
-use super::{END_WAIT, LINK_WAIT, NO_UNIT};
+use super::{END_WAIT, LINK_WAIT, NO_UNIT, Supervisor};
 use crate::{
     controller::{Controller, troupes::TroupeEvent},
     observe::events::event,
-    workers::{ProcessEnd, UnitOrder},
+    workers::ProcessEnd,
 };
 use odeon_protocol::{
-    ExitCause, Time, WorkerId,
+    ExitCause, WorkerId,
     api::{Event, EventKind},
     control::{Signal, encode},
 };
-use std::collections::BTreeSet;
 use tracing::warn;
 
 impl Controller {
@@ -44,25 +43,9 @@ impl Controller {
             None => {
                 // It may still be cleaning up. It is killed after a short wait, because a process without a link is useless.
                 self.processes.types.remove(process);
-                self.later(LINK_WAIT, move |controller| controller.kill_unlinked(unit, process));
+                self.effects
+                    .later(LINK_WAIT, move |controller| Supervisor::of(controller).kill_unlinked(unit, process));
             }
-        }
-    }
-
-    /// Handles a worker that begins to stop, for any reason.
-    pub(in crate::controller) fn on_leaving(&mut self, process: WorkerId) {
-        let Some(worker) = self.processes.workers.get_mut(&process) else { return };
-        if !std::mem::replace(&mut worker.stopping, true) {
-            // Place no more actors there.
-            self.processes.types.remove(process);
-            self.publish_facts();
-        }
-    }
-
-    fn kill_unlinked(&mut self, unit: u32, process: WorkerId) {
-        if self.processes.workers.get(&process).is_some_and(|worker| worker.ended.is_none()) {
-            warn!(%process, "killing a worker that closed its link but did not exit");
-            self.order(unit, UnitOrder::Kill);
         }
     }
 
@@ -90,7 +73,7 @@ impl Controller {
             return self.worker_lost(process, &end.cause);
         }
         // Its last frames are still being read.
-        self.later(LINK_WAIT, move |controller| {
+        self.effects.later(LINK_WAIT, move |controller| {
             if controller.processes.workers.contains_key(&process) {
                 controller.parts.router.detach(process);
                 controller.worker_lost(process, &end.cause);
@@ -109,23 +92,10 @@ impl Controller {
         self.listings.forget(process);
         self.actors_lost(process, cause);
         self.capabilities_changed();
-        self.report_names_stopped();
+        self.watched.report_names_stopped(&self.records, &self.parts.convention);
         if worker.unit == NO_UNIT {
             self.report_registered();
         }
-    }
-
-    /// Kills the workers whose named actors have not paused since `pause_at`, because this host may no longer run those actors.
-    pub(in crate::controller) fn kill_unpaused(&mut self, pause_at: Time) {
-        let has_paused = |worker: &WorkerId| {
-            self.processes.workers.get(worker).is_some_and(|worker| worker.paused_since == Some(pause_at))
-        };
-        let (paused, running): (BTreeSet<_>, BTreeSet<_>) =
-            self.records.workers_with_names().into_iter().partition(has_paused);
-        if !paused.is_empty() {
-            warn!(workers = paused.len(), "the lease was not renewed in time; named actors are paused");
-        }
-        self.kill_workers(running, "the lease was not renewed in time, and its named actors did not pause");
     }
 
     /// Kills all named actors, because this host has lost their names.
@@ -136,26 +106,14 @@ impl Controller {
             self.parts.router.signal(self.here.place(*serial), None, &body);
         }
         self.troupes.named().into_iter().for_each(|serial| self.on_troupe(TroupeEvent::LeaseLost(serial)));
-        self.later(END_WAIT, |controller| {
+        self.effects.later(END_WAIT, |controller| {
             if controller.watched.names_are_lost {
                 let workers = controller.records.workers_with_names();
-                controller.kill_workers(
+                Supervisor::of(controller).kill_workers(
                     workers,
                     "this host lost its global names, and the worker did not stop its named actors",
                 );
             }
         });
-    }
-
-    fn kill_workers(&mut self, workers: BTreeSet<WorkerId>, why: &str) {
-        for worker in workers {
-            let name = self.processes.workers.get(&worker).map_or("", |worker| &worker.name);
-            warn!(%worker, name, "killing a worker: {why}");
-            match self.processes.unit_of(worker) {
-                Some(unit) => self.order(unit, UnitOrder::Kill),
-                // An embedded or attached worker cannot be killed, so close its link.
-                None => self.parts.router.detach(worker),
-            }
-        }
     }
 }

@@ -2,12 +2,14 @@
 
 mod admission;
 mod counts;
+mod hello;
 mod listings;
 mod lists;
 mod loss;
 mod offers;
 mod orders;
 mod rows;
+mod supervisor;
 mod table;
 #[cfg(test)]
 pub(super) mod testing;
@@ -18,6 +20,7 @@ mod unsaved;
 use super::deployments::{Description, Service};
 use crate::workers::{Build, UnitOrder, WorkerLaunch};
 use counts::ReportedCounts;
+pub(super) use hello::Admission;
 pub(super) use listings::ActorListings;
 use odeon_cluster::rollout::{CrashLog, WorkerSchema};
 use odeon_protocol::{
@@ -28,6 +31,7 @@ use odeon_protocol::{
 };
 pub(super) use offers::with_remedy;
 use std::{sync::Arc, time::Duration};
+pub(super) use supervisor::Supervisor;
 pub(super) use table::ProcessTable;
 use tokio::sync::mpsc;
 
@@ -166,7 +170,7 @@ impl ClientProcess {
 }
 
 impl WorkerProcess {
-    fn new(hello: &Hello, (unit, pid, dedicated): (u32, u32, bool), placed_block: u64) -> Self {
+    fn new(hello: &Hello, unit: u32, pid: u32, dedicated: bool, placed_block: u64) -> Self {
         let mut worker = Self {
             name: hello.name.clone(),
             unit,

@@ -46,7 +46,7 @@ pub(in crate::controller) fn add_worker(
     unit.types = types.iter().map(|name| (*name).to_owned()).collect();
     let info = |name: &String| TypeInfo { name: name.clone(), messages: Vec::new(), policy: Policy::default() };
     let hello = Hello { types: unit.types.iter().map(info).collect(), ..hello(Role::Worker) };
-    let worker = WorkerProcess::new(&hello, (id, 70, false), table.new_block());
+    let worker = WorkerProcess::new(&hello, id, 70, false, table.new_block());
     table.workers.insert(process, WorkerProcess { admitted: true, ..worker });
     table.offer_types(&[process]);
     received

@@ -1,6 +1,6 @@
-//! Handles commands to supervised workers, and their restarts and exits.
+//! Handles the restarts and exits of supervised workers.
 
-use super::orders::{Backoff, Ordered};
+use super::{Supervisor, orders::Backoff};
 use crate::{controller::Controller, workers::UnitOrder};
 use odeon_cluster::{
     names::NameEvent,
@@ -19,7 +19,7 @@ impl Controller {
         };
         if let Some(why) = dedicated_failure {
             // Do not restart a dedicated process, because its creation has failed.
-            self.order(unit, UnitOrder::Stop);
+            Supervisor::of(self).order(unit, UnitOrder::Stop);
             self.dedicated_failed(unit, &why);
         }
         // Its siblings may have been waiting for it.
@@ -28,10 +28,6 @@ impl Controller {
         if did_not_start {
             self.on_name(NameEvent::WorkersChanged);
         }
-    }
-
-    pub(in crate::controller) fn on_other_protocol(&mut self, unit: u32, why: String) {
-        self.deployments.broadcast(&[RolloutEvent::OtherProtocol(unit, why)]);
     }
 
     pub(in crate::controller) fn on_unit_ended(&mut self, unit: u32) {
@@ -45,20 +41,9 @@ impl Controller {
         self.on_name(NameEvent::WorkersChanged);
     }
 
-    /// Sends an order to a unit, if it exists.
-    pub(in crate::controller) fn order(&mut self, unit: u32, order: UnitOrder) {
-        let Ordered { events, leaving } = self.processes.order(unit, order, self.stopping);
-        self.deployments.broadcast(&events);
-        if let Some(process) = leaving {
-            self.on_leaving(process);
-        }
-    }
-
-    /// Sends an order to a unit and to its siblings. Returns `false` if the unit does not exist.
+    /// See [`Supervisor::order_siblings`].
     pub(in crate::controller) fn order_siblings(&mut self, unit: u32, order: UnitOrder) -> bool {
-        let Some(first) = self.processes.units.get(&unit).map(|unit| unit.first) else { return false };
-        self.processes.siblings_of(first).into_iter().for_each(|unit| self.order(unit, order));
-        true
+        Supervisor::of(self).order_siblings(unit, order)
     }
 
     /// Lets the processes of a worker serve and take actors, if the worker is offered and no sibling is awaited.

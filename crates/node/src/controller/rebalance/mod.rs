@@ -4,7 +4,7 @@ mod load;
 mod report;
 
 use super::{
-    ActorRecord, Controller, StopCause,
+    ActorRecord, Controller, Effects, HostFacts, Parts, StopCause,
     processes::ProcessTable,
     records::Records,
     watch::{Watched, is_alone},
@@ -12,7 +12,7 @@ use super::{
 use crate::questions::WorkerQuestions;
 use odeon_cluster::{
     HostView,
-    evacuation::{Evacuation, MoveKind, MovePlan, Moves},
+    evacuation::{MoveKind, MovePlan, Moves},
     placement::PlacementQuery,
     rebalance::{Candidate, Exclusion, HostShare, LoadBalancer, Rebalancer, Survey, has_surplus},
     tiers::Deactivated,
@@ -64,17 +64,6 @@ fn eligible(convention: &ConventionHandle, hosts: &[HostView], type_name: &str, 
         };
         hosts.map(share).collect()
     })
-}
-
-/// Returns why this host begins no moves now.
-fn pause_reason(convention: &ConventionHandle, evacuation: &Evacuation, watched: &Watched) -> Option<&'static str> {
-    let is_rolling_out = convention.directory(odeon_cluster::Directory::has_unfinished_rollout);
-    let reasons = [
-        (evacuation.is_draining(), "it is draining"),
-        (is_alone(convention) || watched.names_are_lost, "it has no lease"),
-        (is_rolling_out, "a rollout is in progress or has stopped"),
-    ];
-    reasons.into_iter().find_map(|(applies, reason)| applies.then_some(reason))
 }
 
 /// Returns this host's types whose actors can move without losing anything.
@@ -133,22 +122,49 @@ fn survey_of(
     Survey { kinds: kinds.hosts, candidates, is_partial: false }
 }
 
-impl Controller {
+/// Decides which actors leave this host because it has too many names or too much work.
+pub(super) struct Balancer<'a> {
+    parts: &'a Parts,
+    effects: &'a Effects,
+    records: &'a Records,
+    watched: &'a Watched,
+    rebalancing: &'a mut Rebalancing,
+    facts: HostFacts<'a>,
+}
+
+impl<'a> Balancer<'a> {
+    pub(super) fn of(controller: &'a mut Controller) -> Self {
+        Self {
+            parts: &controller.parts,
+            effects: &controller.effects,
+            records: &controller.records,
+            watched: &controller.watched,
+            rebalancing: &mut controller.rebalancing,
+            facts: HostFacts {
+                effects: &controller.effects,
+                capabilities: &controller.capabilities,
+                processes: &controller.processes,
+                evacuation: &controller.evacuation,
+                is_stopping: controller.stopping,
+            },
+        }
+    }
+
     /// Begins a round of rebalancing if this host holds too many names.
     pub(super) fn rebalance_if_due(&mut self) {
         let is_wanted = self.parts.config.rebalances || self.rebalancing.decisions.is_requested(now());
-        if !is_wanted || self.evacuation.moves.awaited() > 0 {
+        if !is_wanted || self.facts.evacuation.moves.awaited() > 0 {
             return;
         }
-        let has_surplus = self.rebalancing_pause().is_none() && self.has_surplus();
+        let has_surplus = self.pause_reason().is_none() && self.has_surplus();
         if !self.rebalancing.decisions.is_round_due(has_surplus, now()) {
             return;
         }
         self.take_survey(|controller, mut survey| {
-            if controller.rebalancing_pause().is_some() || controller.evacuation.moves.awaited() > 0 {
+            if Balancer::of(controller).pause_reason().is_some() || controller.evacuation.moves.awaited() > 0 {
                 return;
             }
-            controller.leave_out_hot_actors(&mut survey);
+            Balancer::of(controller).leave_out_hot_actors(&mut survey);
             let moves = controller.rebalancing.decisions.round(controller.here.node, &survey, now());
             by_host(moves).into_iter().for_each(|(to, serials)| controller.rebalance_to(to, serials, TOO_MANY_NAMES));
         });
@@ -158,21 +174,21 @@ impl Controller {
         if now() < self.rebalancing.even_until {
             return false;
         }
-        let is_uneven = is_uneven(&self.parts.convention, &self.hosts(), &self.processes);
+        let is_uneven = is_uneven(&self.parts.convention, &self.facts.hosts(), self.facts.processes);
         self.rebalancing.even_until = if is_uneven { Time::ZERO } else { now() + EVEN_FOR };
         is_uneven
     }
 
-    fn rebalancing_pause(&self) -> Option<&'static str> {
-        pause_reason(&self.parts.convention, &self.evacuation, &self.watched)
-    }
-
-    fn rebalance_to(&mut self, to: NodeId, serials: Vec<Serial>, reason: &str) {
-        let count = serials.len();
-        let host = self.parts.convention.host_name(to);
-        self.parts.metrics.actors_rebalanced.add(count as u64);
-        info!(count, to = host, "rebalancing: moving actors off this host, because {reason}");
-        self.plan_moves(serials, MovePlan { to: Some(to), within: MOVE_WAIT, kind: MoveKind::Optional });
+    /// Returns why this host begins no moves now.
+    fn pause_reason(&self) -> Option<&'static str> {
+        let convention = &self.parts.convention;
+        let is_rolling_out = convention.directory(odeon_cluster::Directory::has_unfinished_rollout);
+        let reasons = [
+            (self.facts.evacuation.is_draining(), "it is draining"),
+            (is_alone(convention) || self.watched.names_are_lost, "it has no lease"),
+            (is_rolling_out, "a rollout is in progress or has stopped"),
+        ];
+        reasons.into_iter().find_map(|(applies, reason)| applies.then_some(reason))
     }
 
     /// Hot actors move only because of their work. Otherwise the two kinds of rebalancing could undo each other's moves.
@@ -188,8 +204,8 @@ impl Controller {
         survey.candidates.retain(|actor| !hot.contains_key(&actor.serial) && !is_placed(actor.serial));
     }
 
-    fn take_survey(&self, then: impl FnOnce(&mut Self, Survey) + Send + 'static) {
-        let workers = self.processes.workers.iter().filter(|(_, worker)| worker.takes_actors());
+    fn take_survey(&self, then: impl FnOnce(&mut Controller, Survey) + Send + 'static) {
+        let workers = self.facts.processes.workers.iter().filter(|(_, worker)| worker.takes_actors());
         let ask = |(worker, _): (&_, _)| {
             let (request, answer) = self.rebalancing.questions.open(*worker);
             self.parts.router.control(*worker, &FromAgent::ListMovable { request });
@@ -208,14 +224,24 @@ impl Controller {
             }
             (listed, is_partial)
         };
-        self.begin(gather, |controller, (listed, is_partial)| {
-            let Self { parts, records, processes, evacuation, .. } = &*controller;
+        self.effects.begin(gather, |controller, (listed, is_partial)| {
+            let Controller { parts, records, processes, evacuation, .. } = &*controller;
             let hosts = controller.hosts();
             let hosts_for =
                 |record: &ActorRecord| eligible(&parts.convention, &hosts, &record.type_name, &record.policy.requires);
             let survey = survey_of(listed, records, &processes.deactivated, &evacuation.moves, &hosts_for);
             then(controller, Survey { is_partial, ..survey });
         });
+    }
+}
+
+impl Controller {
+    fn rebalance_to(&mut self, to: NodeId, serials: Vec<Serial>, reason: &str) {
+        let count = serials.len();
+        let host = self.parts.convention.host_name(to);
+        self.parts.metrics.actors_rebalanced.add(count as u64);
+        info!(count, to = host, "rebalancing: moving actors off this host, because {reason}");
+        self.plan_moves(serials, MovePlan { to: Some(to), within: MOVE_WAIT, kind: MoveKind::Optional });
     }
 }
 

@@ -1,7 +1,7 @@
 //! Answers `odeon rebalance` with this host's planned moves, or with the reasons why it plans none.
 
 use super::{
-    Controller, TOO_MANY_NAMES, by_host, capable, is_uneven,
+    Balancer, Controller, TOO_MANY_NAMES, by_host, capable, is_uneven,
     load::{self, LoadFindings},
     movable_types,
 };
@@ -14,12 +14,12 @@ use std::collections::BTreeMap;
 /// A report names at most this many of the hosts that are left out.
 const EXCLUSIONS_MAX: usize = 8;
 
-impl Controller {
+impl Balancer<'_> {
     /// Replies with the moves that this host would still make.
-    pub(in crate::controller) fn report_rebalancing(&self, begins: bool, reply: AdminReply<RebalanceHost>) {
+    fn report(&self, begins: bool, reply: AdminReply<RebalanceHost>) {
         self.take_survey(move |controller, survey| {
-            controller.plan_by_load(move |controller, by_load| {
-                reply(Ok(controller.take_request(begins, survey, by_load)));
+            Balancer::of(controller).plan_by_load(move |controller, by_load| {
+                reply(Ok(Balancer::of(controller).take_request(begins, survey, by_load)));
             });
         });
     }
@@ -28,8 +28,8 @@ impl Controller {
         let convention = self.parts.convention.clone();
         let movable = survey.candidates.len();
         self.leave_out_hot_actors(&mut survey);
-        survey.assume(self.here.node, &by_load.plan);
-        let by_names = by_host(self.rebalancing.decisions.plan(self.here.node, &survey, now()));
+        survey.assume(self.effects.here.node, &by_load.plan);
+        let by_names = by_host(self.rebalancing.decisions.plan(self.effects.here.node, &survey, now()));
         let mut obstacles = Vec::from_iter(by_load.obstacle.map(|obstacle| obstacle.to_string()));
         if by_names.is_empty() {
             if by_load.plan.is_empty() {
@@ -55,9 +55,9 @@ impl Controller {
             work: Some((self.rebalancing.load.work(now()) / 1000) as f64 / 1000.0),
             moves,
             obstacles,
-            moving: self.evacuation.moves.awaited() + self.rebalancing.offered,
+            moving: self.facts.evacuation.moves.awaited() + self.rebalancing.offered,
             automatic: self.parts.config.rebalances,
-            paused: self.rebalancing_pause().map(str::to_owned),
+            paused: self.pause_reason().map(str::to_owned),
             ..RebalanceHost::default()
         }
     }
@@ -65,9 +65,9 @@ impl Controller {
     /// Returns nothing if the plan is empty only because the hosts are even.
     fn explain_empty_plan(&self, survey: &Survey, by_load: &LoadFindings) -> Vec<String> {
         let convention = &self.parts.convention;
-        let hosts = self.hosts();
+        let hosts = self.facts.hosts();
         let mut excluded = BTreeMap::new();
-        for info in movable_types(&self.processes) {
+        for info in movable_types(self.facts.processes) {
             for host in capable(&hosts, &info.name, &info.policy.requires) {
                 let unanswered = by_load.unanswered.contains(&host.node).then_some(Exclusion::WorkUnknown);
                 let exclusion = self.rebalancing.decisions.exclusion(host, now()).or(unanswered);
@@ -79,9 +79,19 @@ impl Controller {
         if survey.is_partial {
             lines.push("one of its workers has not listed its actors in time".to_owned());
         }
-        if lines.is_empty() && self.evacuation.moves.pending() == 0 && is_uneven(convention, &hosts, &self.processes) {
+        if lines.is_empty()
+            && self.facts.evacuation.moves.pending() == 0
+            && is_uneven(convention, &hosts, self.facts.processes)
+        {
             lines.push(format!("{TOO_MANY_NAMES}, but its other actors cannot move"));
         }
         lines
+    }
+}
+
+impl Controller {
+    /// See [`Balancer::report`].
+    pub(in crate::controller) fn report_rebalancing(&mut self, begins: bool, reply: AdminReply<RebalanceHost>) {
+        Balancer::of(self).report(begins, reply);
     }
 }

@@ -9,6 +9,7 @@ mod tests;
 
 pub(super) use events::TroupeEvent;
 pub(super) use machine::Troupes;
+pub(super) use replacing::Successors;
 
 use super::{ActorRecord, Controller, CreationReply, create::Unnamed, enqueue};
 use events::{GrantedName, TroupeAction, Waiter};
@@ -53,14 +54,14 @@ impl Controller {
                         controller.on_troupe(TroupeEvent::MemberPlaced { serial, purpose, result })
                     });
                 });
-                let reply = self.track_remote_child(&spec, reply);
+                let reply = self.children.track_remote(&self.effects, &spec, reply);
                 self.place_unnamed(Unnamed::Member, *spec, BTreeSet::new(), reply);
             }
             TroupeAction::CountWaiting { serial, name } => {
                 let waiting = router.held_for_name(&name.name);
                 self.on_troupe(TroupeEvent::Counted { serial, name, waiting });
             }
-            TroupeAction::After(wait, event) => self.later(wait, |controller| controller.on_troupe(event)),
+            TroupeAction::After(wait, event) => self.effects.later(wait, |controller| controller.on_troupe(event)),
             TroupeAction::Reply(reply) | TroupeAction::Wake { waiter: Waiter::Creator(reply), .. } => reply(),
             TroupeAction::Wake { serial, waiter: Waiter::Name(GrantedName { name, epoch }) } => {
                 enqueue(&self.events, move |controller| {
@@ -112,7 +113,8 @@ impl Controller {
         let Some(record) = self.records.remove(serial) else { return };
         self.troupes.forget_name(serial);
         self.restart_on(&record, to);
-        self.later(RETIRE_AFTER, move |controller| controller.on_troupe(TroupeEvent::Stop { serial, kill: false }));
+        self.effects
+            .later(RETIRE_AFTER, move |controller| controller.on_troupe(TroupeEvent::Stop { serial, kill: false }));
     }
 
     /// Retires idle members, replaces lost ones, and refreshes the member lists of remote troupes.

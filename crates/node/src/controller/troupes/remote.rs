@@ -1,7 +1,7 @@
 //! Sends the requests about a troupe (pool) to the agent that keeps it, which may be this one.
 
-use super::{TroupeEvent, machine::no_such_troupe};
-use crate::controller::{Controller, RETRY_DELAY, admin::AdminReply};
+use super::{TroupeEvent, Troupes, machine::no_such_troupe};
+use crate::controller::{Controller, Effects, RETRY_DELAY, admin::AdminReply, watch::Watched};
 use odeon_cluster::troupe::{Lookup, LookupOutcome};
 use odeon_convention::{CALL_WAIT, CallError};
 use odeon_protocol::{
@@ -15,12 +15,19 @@ fn unexpected(reply: &PeerReply) -> Refusal {
     Refusal::new(Reason::Protocol, format!("unexpected reply from the troupe's host: {reply:?}"))
 }
 
-impl Controller {
-    /// Updates the router's list of members. If `grow` is set, also requests another member.
-    pub(in crate::controller) fn refresh_troupe(&mut self, troupe: Direct, grow: bool) {
-        if self.here.contains(troupe) {
-            return self.on_troupe(TroupeEvent::RouterAsks { serial: troupe.serial, grow });
-        }
+/// Keeps the router informed about the members of troupes on other hosts.
+struct MemberLookups<'a> {
+    effects: &'a Effects,
+    watched: &'a Watched,
+    troupes: &'a mut Troupes,
+}
+
+impl<'a> MemberLookups<'a> {
+    fn of(controller: &'a mut Controller) -> Self {
+        Self { effects: &controller.effects, watched: &controller.watched, troupes: &mut controller.troupes }
+    }
+
+    fn refresh(&mut self, troupe: Direct, grow: bool) {
         let now = self.troupes.now();
         if let Some(lookup) = self.troupes.lookups.begin(troupe, grow, now) {
             self.ask_keeper(lookup);
@@ -30,19 +37,19 @@ impl Controller {
     /// Asks another host for the members of its troupe, and reports which members this host has used.
     fn ask_keeper(&self, lookup: Lookup) {
         let Lookup { troupe, grow, .. } = lookup;
-        let request = PeerRequest::Troupe { troupe, grow, used: self.parts.router.troupe_used(troupe) };
+        let request = PeerRequest::Troupe { troupe, grow, used: self.effects.router.troupe_used(troupe) };
         let within = lookup.time_left(self.troupes.now()).unwrap_or(CALL_WAIT);
-        self.call(
+        self.effects.call(
             troupe.node,
             request,
             within,
-            Box::new(|controller, answer| controller.on_keeper_reply(lookup, answer)),
+            Box::new(|controller, answer| MemberLookups::of(controller).on_keeper_reply(lookup, answer)),
         );
     }
 
     fn on_keeper_reply(&mut self, lookup: Lookup, answer: Result<PeerReply, CallError>) {
         let troupe = lookup.troupe;
-        let router = &self.parts.router;
+        let router = &self.effects.router;
         let now = self.troupes.now();
         if let Ok(PeerReply::Troupe { members, room }) = answer {
             let wants_more = room && router.held_for_troupe(troupe) > members.len();
@@ -51,7 +58,7 @@ impl Controller {
                 LookupOutcome::Finished { members, grow_next } => {
                     router.troupe(troupe, &members, room);
                     if grow_next {
-                        self.refresh_troupe(troupe, true);
+                        self.refresh(troupe, true);
                     }
                 }
             }
@@ -70,6 +77,16 @@ impl Controller {
         };
         router.troupe_missing(troupe, &Why::not_run(why.reason, why.text));
     }
+}
+
+impl Controller {
+    /// Updates the router's list of members. If `grow` is set, also requests another member.
+    pub(in crate::controller) fn refresh_troupe(&mut self, troupe: Direct, grow: bool) {
+        if self.here.contains(troupe) {
+            return self.on_troupe(TroupeEvent::RouterAsks { serial: troupe.serial, grow });
+        }
+        MemberLookups::of(self).refresh(troupe, grow);
+    }
 
     /// Stops or kills all members of a troupe. The request to another host is repeated until it arrives or that host is gone.
     pub(in crate::controller) fn end_troupe(&mut self, troupe: Direct, kill: bool) {
@@ -81,14 +98,14 @@ impl Controller {
             return;
         }
         let request = PeerRequest::End { target: Address::Troupe(troupe), kill };
-        self.call(
+        self.effects.call(
             troupe.node,
             request,
             CALL_WAIT,
             Box::new(move |controller, answer| {
                 let is_host = controller.parts.convention.directory(|all| all.member(troupe.node).is_some());
                 if answer.is_err() && is_host && !controller.watched.is_dead(troupe.node, troupe.boot) {
-                    controller.later(RETRY_DELAY, move |controller| controller.end_troupe(troupe, kill));
+                    controller.effects.later(RETRY_DELAY, move |controller| controller.end_troupe(troupe, kill));
                 }
             }),
         );
@@ -104,7 +121,7 @@ impl Controller {
         if !is_member || self.watched.is_dead(troupe.node, troupe.boot) {
             return reply(Err(no_such_troupe(troupe)));
         }
-        self.answer(reply, async move {
+        self.effects.answer(reply, async move {
             match convention.call(troupe.node, PeerRequest::TroupeMembers(troupe), CALL_WAIT).await? {
                 PeerReply::Troupe { members, .. } => Ok(members),
                 PeerReply::Refused(why) => Err(why),

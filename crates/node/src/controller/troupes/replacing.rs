@@ -1,6 +1,7 @@
 //! Carries out the decisions of [`Replacements`](odeon_cluster::troupe::Replacements).
 
-use crate::controller::{ActorRecord, Controller};
+use super::Troupes;
+use crate::controller::{ActorRecord, Controller, Effects, Records};
 use odeon_cluster::{
     rollout::{Evacuate, RolloutEvent},
     troupe::ReplaceAction,
@@ -11,6 +12,47 @@ use odeon_protocol::{
     order::{self, MemberSwap},
 };
 use odeon_sys::clock::now;
+
+/// Tells the keepers of troupes about the successors that have started on this host.
+pub(in crate::controller) struct Successors<'a> {
+    effects: &'a Effects,
+    records: &'a Records,
+    troupes: &'a mut Troupes,
+}
+
+impl<'a> Successors<'a> {
+    pub(in crate::controller) fn of(controller: &'a mut Controller) -> Self {
+        Self { effects: &controller.effects, records: &controller.records, troupes: &mut controller.troupes }
+    }
+
+    /// Tells the troupe's keeper of a member that has started, if it is a successor.
+    pub(in crate::controller) fn member_started(&mut self, serial: Serial) {
+        if let Some(member) = self.troupes.replacements.started(serial) {
+            self.announce(member, serial, Signal::Stop);
+        }
+    }
+
+    fn announce(&self, member: Serial, serial: Serial, if_refused: Signal) {
+        let Some(troupe) = self.records.get(&serial).and_then(ActorRecord::troupe) else { return };
+        let swap =
+            MemberSwap { troupe, member: self.effects.here.place(member), successor: self.effects.here.place(serial) };
+        let convention = self.effects.convention.clone();
+        self.effects.begin(
+            async move { convention.order(troupe.node, order::ReplaceMember(swap)).await },
+            move |controller, answer| {
+                if controller.records.get(&serial).is_none() {
+                    // The keeper may have heard of the exit before it knew the successor.
+                    controller.child_exited(troupe, Address::Direct(swap.successor), ExitCause::Stopped);
+                } else if answer != Ok(true) {
+                    // A keeper that has refused adds a member when it needs one.
+                    controller.effects.signal(serial, &if_refused);
+                }
+                controller.troupes.replacements.finish(member);
+                controller.deployments.broadcast(&[RolloutEvent::MovesFinished]);
+            },
+        );
+    }
+}
 
 /// The side of the member's host.
 impl Controller {
@@ -41,10 +83,10 @@ impl Controller {
             match action {
                 ReplaceAction::Wait => {}
                 ReplaceAction::Place => self.place_successor(member),
-                ReplaceAction::Kill(successor) => self.signal(successor, &Signal::Kill),
+                ReplaceAction::Kill(successor) => self.effects.signal(successor, &Signal::Kill),
                 ReplaceAction::Stop => {
                     let signal = self.evacuation.end_anonymous(member, true, order.anonymous_until, now());
-                    signal.iter().for_each(|signal| self.signal(member, signal));
+                    signal.iter().for_each(|signal| self.effects.signal(member, signal));
                 }
             }
         }
@@ -56,35 +98,8 @@ impl Controller {
         self.place_here_then(spec, move |controller, placed| {
             let successor = placed.ok().map(|placement| placement.place.serial);
             let unwanted = controller.troupes.replacements.placed(member, successor, now());
-            unwanted.into_iter().for_each(|successor| controller.signal(successor, &Signal::Kill));
+            unwanted.into_iter().for_each(|successor| controller.effects.signal(successor, &Signal::Kill));
         });
-    }
-
-    /// Tells the troupe's keeper of a member that has started, if it is a successor.
-    pub(in crate::controller) fn member_started(&mut self, serial: Serial) {
-        if let Some(member) = self.troupes.replacements.started(serial) {
-            self.announce_successor(member, serial, Signal::Stop);
-        }
-    }
-
-    fn announce_successor(&self, member: Serial, serial: Serial, if_refused: Signal) {
-        let Some(troupe) = self.records.get(&serial).and_then(ActorRecord::troupe) else { return };
-        let swap = MemberSwap { troupe, member: self.here.place(member), successor: self.here.place(serial) };
-        let convention = self.parts.convention.clone();
-        self.begin(
-            async move { convention.order(troupe.node, order::ReplaceMember(swap)).await },
-            move |controller, answer| {
-                if controller.records.get(&serial).is_none() {
-                    // The keeper may have heard of the exit before it knew the successor.
-                    controller.child_exited(troupe, Address::Direct(swap.successor), ExitCause::Stopped);
-                } else if answer != Ok(true) {
-                    // A keeper that has refused adds a member when it needs one.
-                    controller.signal(serial, &if_refused);
-                }
-                controller.troupes.replacements.finish(member);
-                controller.deployments.broadcast(&[RolloutEvent::MovesFinished]);
-            },
-        );
     }
 
     /// Continues or forgets the replacement in which an actor that has ended took part.
@@ -94,11 +109,11 @@ impl Controller {
                 controller.troupes.replacements.finish_refill();
                 placed
                     .into_iter()
-                    .for_each(|placed| controller.announce_successor(serial, placed.place.serial, Signal::Kill));
+                    .for_each(|placed| Successors::of(controller).announce(serial, placed.place.serial, Signal::Kill));
             });
         }
         if let Some(successor) = self.troupes.replacements.ended(serial, now()) {
-            self.signal(successor, &Signal::Kill);
+            self.effects.signal(successor, &Signal::Kill);
         }
     }
 }

@@ -5,7 +5,7 @@ use super::{
     incarnations::{HostLife, LifeChange},
     scan::{AddressState, KnownAddress},
 };
-use crate::controller::{ActorRecord, Controller};
+use crate::controller::{ActorRecord, Controller, Effects, Records, names::HostNames};
 use odeon_cluster::{
     directory::{Directory, NameState},
     names::NameEvent,
@@ -49,55 +49,31 @@ fn state_of(directory: &Directory, lost: &BTreeSet<NodeId>, (name, known): &Know
     }
 }
 
-impl Controller {
-    /// Compares the local state with this agent's view of the name directory, which may lag behind it. Only the names that have changed on
-    /// either side are compared.
-    pub(super) fn compare_with_directory(&mut self) {
-        self.look_for_dead_hosts();
-        self.topics.reconcile();
-        self.reconcile_deployments();
-        let (names, lost) = self.names_to_compare();
-        if !lost.is_empty() {
-            self.on_name(NameEvent::HostsLost);
-        }
-        let states_of = |addresses: &[KnownAddress]| {
-            compare_each(&self.parts.convention, addresses, |directory, address| {
-                Some(state_of(directory, &lost, address))
-            })
-        };
-        let known = self.parts.router.names(&names);
-        let states = states_of(&known);
-        let over = known.into_iter().zip(states).filter(|(_, state)| *state != AddressState::Current);
-        let (held, over): (Vec<_>, Vec<_>) =
-            over.partition(|((name, known), _)| self.here.contains(known.place) && self.names.held(name).is_some());
-        // This host's own state takes precedence for the names that it holds. See `end_fenced`.
-        held.iter().for_each(|((name, _), _)| self.watched.scan.mark(name));
-        // Do this before the addresses are forgotten, because messages that were sent there by name alone are lost too.
-        let mut places = self.watched.scan.take_lost(states_of);
-        places.extend(over.iter().filter(|(_, state)| *state == AddressState::Lost).map(|((_, known), _)| known.place));
-        let why = Why {
-            reason: Reason::Unreachable,
-            text: "the message was lost, because the actor's host stopped responding".into(),
-            may_have_run: true,
-        };
-        for some in places.chunks(LOST_AT_ONCE) {
-            self.parts.router.places_lost(&some.iter().copied().collect(), &why);
-        }
-        over.iter().for_each(|((name, known), _)| self.parts.router.unresolved(name, known.epoch));
-        self.end_fenced(&names);
-        self.on_name(NameEvent::News { names: names.into_iter().collect() });
-        if self.watched.scan.is_unfinished() {
-            self.on_change(WatchedChange::Directory);
+/// Compares the router's addresses and this host's named actors with the name directory.
+struct NameComparison<'a> {
+    effects: &'a Effects,
+    records: &'a Records,
+    names: &'a HostNames,
+    watched: &'a mut Watched,
+}
+
+impl<'a> NameComparison<'a> {
+    fn of(controller: &'a mut Controller) -> Self {
+        Self {
+            effects: &controller.effects,
+            records: &controller.records,
+            names: &controller.names,
+            watched: &mut controller.watched,
         }
     }
 
     /// Begins a pass. Returns the names to compare, and the hosts that have lost their names. The names are those that changed locally
     /// or in the name directory, those on these hosts, and a part of the full scan.
     fn names_to_compare(&mut self) -> (NameSet, BTreeSet<NodeId>) {
-        let convention = &self.parts.convention;
-        let router = &self.parts.router;
-        let me = self.here.node;
-        let Watched { scan, incarnations, .. } = &mut self.watched;
+        let convention = &self.effects.convention;
+        let router = &self.effects.router;
+        let me = self.effects.here.node;
+        let Watched { scan, incarnations, .. } = &mut *self.watched;
         let (version, changed) = convention.changed_after(scan.version);
         // Read the leases after the changes, so that no loss that these changes reflect is missed.
         let mut lost = convention
@@ -126,11 +102,11 @@ impl Controller {
     /// Kills the local actors that hold one of `names` if the name has since been granted to another host. They are checked again until
     /// they have exited.
     fn end_fenced(&mut self, names: &NameSet) {
-        let me = self.here.node;
+        let me = self.effects.here.node;
         let epoch_of = |(serial, record): (&Serial, &ActorRecord)| Some((*serial, record.name.clone()?, record.epoch));
         let here: Vec<_> = names.iter().flat_map(|name| self.records.of_name(name)).filter_map(epoch_of).collect();
         let fenced = compare_each(
-            &self.parts.convention,
+            &self.effects.convention,
             &here,
             |directory, (serial, name, epoch): &(Serial, Arc<str>, u64)| {
                 let newer = directory.name(name)?;
@@ -139,8 +115,57 @@ impl Controller {
         );
         for (serial, name) in fenced {
             warn!(name = &*name, "killing an actor because a newer instance runs on another host");
-            self.signal(serial, &Signal::Kill);
+            self.effects.signal(serial, &Signal::Kill);
             self.watched.scan.mark(&name);
+        }
+    }
+
+    /// Makes the router forget the addresses of `names` that are no longer current, and reports the lost ones to their senders.
+    fn forget_addresses(&mut self, names: &NameSet, lost: &BTreeSet<NodeId>) {
+        let states_of = |addresses: &[KnownAddress]| {
+            compare_each(&self.effects.convention, addresses, |directory, address| {
+                Some(state_of(directory, lost, address))
+            })
+        };
+        let known = self.effects.router.names(names);
+        let states = states_of(&known);
+        let over = known.into_iter().zip(states).filter(|(_, state)| *state != AddressState::Current);
+        let (held, over): (Vec<_>, Vec<_>) = over
+            .partition(|((name, known), _)| self.effects.here.contains(known.place) && self.names.held(name).is_some());
+        // This host's own state takes precedence for the names that it holds. See `end_fenced`.
+        held.iter().for_each(|((name, _), _)| self.watched.scan.mark(name));
+        // Do this before the addresses are forgotten, because messages that were sent there by name alone are lost too.
+        let mut places = self.watched.scan.take_lost(states_of);
+        places.extend(over.iter().filter(|(_, state)| *state == AddressState::Lost).map(|((_, known), _)| known.place));
+        let why = Why {
+            reason: Reason::Unreachable,
+            text: "the message was lost, because the actor's host stopped responding".into(),
+            may_have_run: true,
+        };
+        for some in places.chunks(LOST_AT_ONCE) {
+            self.effects.router.places_lost(&some.iter().copied().collect(), &why);
+        }
+        over.iter().for_each(|((name, known), _)| self.effects.router.unresolved(name, known.epoch));
+    }
+}
+
+impl Controller {
+    /// Compares the local state with this agent's view of the name directory, which may lag behind it. Only the names that have changed on
+    /// either side are compared.
+    pub(super) fn compare_with_directory(&mut self) {
+        self.look_for_dead_hosts();
+        self.topics.reconcile();
+        self.reconcile_deployments();
+        let (names, lost) = NameComparison::of(self).names_to_compare();
+        if !lost.is_empty() {
+            self.on_name(NameEvent::HostsLost);
+        }
+        let mut comparison = NameComparison::of(self);
+        comparison.forget_addresses(&names, &lost);
+        comparison.end_fenced(&names);
+        self.on_name(NameEvent::News { names: names.into_iter().collect() });
+        if self.watched.scan.is_unfinished() {
+            self.on_change(WatchedChange::Directory);
         }
     }
 
@@ -158,7 +183,7 @@ impl Controller {
                 }
                 LifeChange::Revived(node, last_dead) => self.parts.router.host_back(node, last_dead),
                 // Send the notifications that were kept while the host had no live incarnation.
-                LifeChange::Restarted(node) => self.send_lost(node),
+                LifeChange::Restarted(node) => self.losses.send(&self.effects, &self.watched, node),
                 LifeChange::Died { host: HostLife { node, boot, last_dead }, is_news } => {
                     if is_news {
                         let host = self.parts.convention.host_name(node);

@@ -4,7 +4,7 @@ mod directory;
 mod incarnations;
 mod scan;
 
-use super::Controller;
+use super::{Controller, Records, Supervisor};
 use incarnations::Incarnations;
 use odeon_cluster::lease::TIMING;
 use odeon_convention::{BootEnd, ConventionHandle, Lease};
@@ -82,6 +82,15 @@ impl Watched {
         self.incarnations.is_dead(node, boot)
     }
 
+    /// Notifies the cluster layer once no actor runs under a name of the lost lease.
+    pub(super) fn report_names_stopped(&mut self, records: &Records, convention: &ConventionHandle) {
+        if self.names_are_lost && records.named().next().is_none() {
+            self.names_are_lost = false;
+            info!("all named actors of the lost lease have stopped");
+            convention.rested();
+        }
+    }
+
     pub(super) fn take_receivers(&mut self) -> Receivers {
         // Taken once, by the loop.
         self.receivers.take().expect("the controller loop runs only once")
@@ -142,7 +151,7 @@ impl Controller {
         match change {
             WatchedChange::Directory => {
                 if self.watched.scan.schedule() {
-                    self.later(GATHER, Self::compare_with_directory);
+                    self.effects.later(GATHER, Self::compare_with_directory);
                 }
             }
             WatchedChange::Hosts => {
@@ -157,18 +166,22 @@ impl Controller {
                 if lost {
                     self.watched.names_are_lost = true;
                     self.end_named();
-                    self.report_names_stopped();
+                    self.watched.report_names_stopped(&self.records, &self.parts.convention);
                 }
             }
             WatchedChange::LeaseEnded(lease) => {
                 // The workers' timers do not advance while the machine is suspended. Resending the lease makes them check it immediately.
                 self.processes.workers.keys().for_each(|worker| tell_lease(&self.parts.router, *worker, lease));
                 let is_late = odeon_sys::clock::now().since(lease.kill_at) > TIMING.regrant - TIMING.kill;
-                self.later(if is_late { LATE_PAUSE_REPORT_WAIT } else { PAUSE_REPORT_WAIT }, move |controller| {
-                    if controller.parts.convention.lease().borrow().pause_at == lease.pause_at {
-                        controller.kill_unpaused(lease.pause_at);
-                    }
-                });
+                self.effects.later(
+                    if is_late { LATE_PAUSE_REPORT_WAIT } else { PAUSE_REPORT_WAIT },
+                    move |controller| {
+                        if controller.parts.convention.lease().borrow().pause_at == lease.pause_at {
+                            let named = controller.records.workers_with_names();
+                            Supervisor::of(controller).kill_unpaused(named, lease.pause_at);
+                        }
+                    },
+                );
             }
             WatchedChange::Over(over) => {
                 let why = match over {
@@ -188,19 +201,5 @@ impl Controller {
                 self.parts.stop.cancel();
             }
         }
-    }
-
-    /// Notifies the cluster layer once no actor runs under a name of the lost lease.
-    pub(super) fn report_names_stopped(&mut self) {
-        if self.watched.names_are_lost && self.records.named().next().is_none() {
-            self.watched.names_are_lost = false;
-            info!("all named actors of the lost lease have stopped");
-            self.parts.convention.rested();
-        }
-    }
-
-    pub(super) fn on_reachable(&self, node: NodeId, reachable: bool) {
-        info!(host = self.parts.convention.host_name(node), reachable, "link state changed");
-        self.parts.router.set_reachable(node, reachable);
     }
 }
