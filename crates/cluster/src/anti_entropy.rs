@@ -306,7 +306,9 @@ impl Facts {
             return None;
         }
         let sheet = self.sheets.entry(node).or_default();
-        if (boot, version) <= (sheet.boot, sheet.version) || !entries.iter().all(|entry| fits(entry, after, version)) {
+        if (boot, version) <= (sheet.boot, sheet.version)
+            || !entries.iter().all(|(key, entry)| fits(key, entry, after, version))
+        {
             return None;
         }
         let before = if after.is_some() { sheet.entries.len() } else { 0 };
@@ -357,7 +359,7 @@ impl Facts {
 }
 
 /// Returns whether an entry is within the size limits, and its version is above `after` and at most `last`.
-fn fits((key, entry): &(FactKey, FactEntry), after: Option<u64>, last: u64) -> bool {
+fn fits(key: &FactKey, entry: &FactEntry, after: Option<u64>, last: u64) -> bool {
     if entry.version <= after.unwrap_or(0) || entry.version > last {
         return false;
     }

@@ -353,12 +353,13 @@ impl ConventionHandle {
     /// the result of [`Self::link_peer`].
     pub async fn call_over_link(
         &self,
-        (node, boot): (NodeId, Option<Boot>),
+        node: NodeId,
+        boot: Option<Boot>,
         request: PeerRequest,
         within: Duration,
     ) -> Result<PeerReply, CallError> {
         match boot {
-            Some(boot) => self.shared.peers.call_over_link((node, boot), request, within).await,
+            Some(boot) => self.shared.peers.call_over_link(node, boot, request, within).await,
             None => self.call(node, request, within).await,
         }
     }
@@ -397,8 +398,8 @@ impl ConventionHandle {
 
     /// Abandons the links to dead incarnations immediately, including all incarnations of the host up to `dead`. Later frames use links to
     /// their successors.
-    pub fn renew_links(&self, dead: (NodeId, Boot)) {
-        let may_live = |node, boot| self.shared.may_live(node, boot) && !(node == dead.0 && boot <= dead.1);
+    pub fn renew_links(&self, host: NodeId, dead: Boot) {
+        let may_live = |node, boot| self.shared.may_live(node, boot) && !(node == host && boot <= dead);
         self.shared.peers.links.look(&may_live);
     }
 
@@ -426,17 +427,17 @@ impl ConventionHandle {
     /// Returns `ProposeError::NoQuorum` if no quorum responds in time, `ProposeError::Denied` if the name directory refuses, and
     /// `ProposeError::NoVoter` if this host cannot create a voter's token.
     pub async fn create_token(&self, role: Role, life: Duration, uses: Option<u32>) -> Result<String, ProposeError> {
-        tokens::create(&self.shared, (role, false), life, uses).await
+        tokens::create(&self.shared, role, false, life, uses).await
     }
 
     /// Creates a token for remote clients that may deploy and operate the cluster.
     pub async fn create_admin_token(&self, life: Duration) -> Result<String, ProposeError> {
-        tokens::create(&self.shared, (Role::Client, true), life, None).await
+        tokens::create(&self.shared, Role::Client, true, life, None).await
     }
 
     /// Creates a token with which a remote client takes backups.
     pub async fn create_backup_token(&self, life: Duration) -> Result<String, ProposeError> {
-        tokens::create(&self.shared, (Role::Client, true), life, Token::BACKUP_USES).await
+        tokens::create(&self.shared, Role::Client, true, life, Token::BACKUP_USES).await
     }
 
     /// Returns all tokens that have not been revoked or removed.

@@ -173,9 +173,11 @@ impl Agent {
         let metrics = Arc::new(Metrics::default());
         let router = RouterHandle::new(
             &thread,
-            (convention.me(), convention.boot()),
+            convention.me(),
+            convention.boot(),
             Arc::new(Backlog::new(convention.clone(), thread.runtime().clone())),
-            (controller_handle.router_events(), metrics.router.clone()),
+            controller_handle.router_events(),
+            metrics.router.clone(),
         );
         let kit = Kit::new(machine.spawner, router.clone(), controller_handle.worker_events());
         let stop = CancellationToken::new();

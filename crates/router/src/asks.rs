@@ -44,7 +44,7 @@ pub(crate) struct LostAsk {
     pub(crate) key: AskKey,
     /// The receiver of the ask.
     pub(crate) of: Direct,
-    /// The sender, flow and sequence number of the message that carried the ask.
+    /// The message that carried the ask.
     pub(super) message: MessageKey,
 }
 
@@ -142,7 +142,14 @@ mod tests {
         let before = asks.insert((place(1), 7), W2, &ask(place(6), 0), Time::ZERO);
         assert_eq!(before.map(|before| before.of), Some(place(5)));
         assert!(asks.lose(W1).is_empty() && asks.lose_of(|of| of == place(5)).is_empty());
-        assert_eq!(asks.lose(W2), [LostAsk { key: (place(1), 7), of: place(6), message: (place(1), 3, 4) }]);
+        assert_eq!(
+            asks.lose(W2),
+            [LostAsk {
+                key: (place(1), 7),
+                of: place(6),
+                message: MessageKey { sender: place(1), flow: 3, sequence: 4 }
+            }]
+        );
         assert_eq!(asks.len(), 0);
     }
 
@@ -167,8 +174,11 @@ mod tests {
     fn an_ask_stays_open_when_another_message_carries_it() {
         let mut asks = AskTable::default();
         asks.insert((place(1), 7), W1, &ask(place(5), 0), Time::ZERO);
-        assert_eq!(asks.remove_message(&(place(1), 7), (place(5), 8, 1)), None);
-        assert!(asks.remove_message(&(place(1), 7), (place(1), 3, 4)).is_some() && asks.len() == 0);
+        assert_eq!(asks.remove_message(&(place(1), 7), MessageKey { sender: place(5), flow: 8, sequence: 1 }), None);
+        assert!(
+            asks.remove_message(&(place(1), 7), MessageKey { sender: place(1), flow: 3, sequence: 4 }).is_some()
+                && asks.len() == 0
+        );
     }
 
     #[test]

@@ -62,7 +62,7 @@ pub(crate) fn set_copy(frame: &mut [u8], copy: u8) {
 }
 
 /// Builds the failure frame for an ask whose body is no longer available.
-pub(crate) fn failure((asker, correlation): (Direct, u64), of: Direct, why: &Why) -> BytesMut {
+pub(crate) fn failure(asker: Direct, correlation: u64, of: Direct, why: &Why) -> BytesMut {
     let header = Header {
         class: Class::Urgent,
         to: asker,
@@ -176,7 +176,7 @@ mod tests {
     #[test]
     fn a_failure_carries_its_reason() {
         let why = Why { reason: Reason::WorkerLost, text: "gone".into(), may_have_run: true };
-        let failure = read(&failure((place(3), 6), place(2), &why)).unwrap();
+        let failure = read(&failure(place(3), 6, place(2), &why)).unwrap();
         assert_eq!((failure.header.to, failure.header.correlation), (place(3), 6));
         assert_eq!(failure.reason(), Some((Reason::WorkerLost, "gone")));
         assert!(failure.header.has(flags::MAY_HAVE_RUN));

@@ -48,7 +48,7 @@ pub(super) struct HandedMessages {
 
 impl HandedMessages {
     /// Records that a message for `troupe` is sent to `member`.
-    pub(super) fn add(&mut self, (troupe, member): (Direct, Direct), message: &Header) {
+    pub(super) fn add(&mut self, troupe: Direct, member: Direct, message: &Header) {
         if message.flow != 0 {
             let flows = self.members.entry(member).or_default();
             let begin = || MemberNumbers { troupe, latest: message.sequence, open: Ring::default() };
@@ -131,10 +131,10 @@ mod tests {
     fn outstanding_messages_are_reported_with_their_sequence_numbers() {
         let mut handed = HandedMessages::default();
         for number in u32::MAX - 2..=u32::MAX {
-            handed.add((at(4), at(9)), &message(number));
+            handed.add(at(4), at(9), &message(number));
         }
-        handed.add((at(4), at(9)), &message(0));
-        handed.add((at(4), at(8)), &message(1));
+        handed.add(at(4), at(9), &message(0));
+        handed.add(at(4), at(8), &message(1));
         assert_eq!([(); 2].map(|()| handed.remove(at(9), (at(1), 5), u32::MAX - 1, 1)), [1, 0]);
         assert_eq!(handed.flows(|member| member == at(9)), [(at(9), at(4), (at(1), 5))]);
         assert_eq!(handed.take(at(9), (at(1), 5)), [(u32::MAX - 2, 1), (u32::MAX, 2)]);
@@ -145,8 +145,8 @@ mod tests {
     #[test]
     fn a_message_returned_by_an_unknown_member_is_not_reported_as_lost() {
         let mut handed = HandedMessages::default();
-        handed.add((at(4), at(8)), &message(3));
-        handed.add((at(4), at(9)), &message(4));
+        handed.add(at(4), at(8), &message(3));
+        handed.add(at(4), at(9), &message(4));
         assert_eq!([(); 2].map(|()| handed.remove_from_any((at(1), 5), 4)), [Some(at(9)), None]);
         assert_eq!(handed.flows(|_| true), [(at(8), at(4), (at(1), 5))]);
     }
@@ -154,7 +154,7 @@ mod tests {
     #[test]
     fn the_messages_of_a_removed_sender_are_not_reported() {
         let mut handed = HandedMessages::default();
-        handed.add((at(4), at(9)), &message(3));
+        handed.add(at(4), at(9), &message(3));
         assert_eq!(handed.forget_senders(|from| from == at(1)), [(at(9), 1)]);
         assert!(handed.flows(|_| true).is_empty());
     }

@@ -35,9 +35,6 @@ use tokio::{runtime, sync::Notify, time};
 /// How long the router keeps reading from a process after writing to it has ended.
 const FINAL_READ_WAIT: Duration = Duration::from_secs(1);
 
-/// The sender and flow for a signal that need not follow any messages.
-pub const NOBODY: (Direct, u32) = (Direct::NONE, 0);
-
 /// A handle through which any thread can use the router.
 #[derive(Clone)]
 pub struct RouterHandle {
@@ -67,9 +64,11 @@ impl RouterHandle {
     /// Creates a router that runs on `thread`.
     pub fn new(
         thread: &RouterThread,
-        (node, boot): (NodeId, Boot),
+        node: NodeId,
+        boot: Boot,
         peers: Arc<dyn PeerFrames>,
-        (events, metrics): (Sender<RouterEvent>, Arc<RouterMetrics>),
+        events: Sender<RouterEvent>,
+        metrics: Arc<RouterMetrics>,
     ) -> Self {
         let me = Direct { node, boot, serial: Serial(0) };
         let state = Arc::new(Mutex::new(Router::new(me, peers, events.clone(), metrics)));
@@ -85,7 +84,7 @@ impl RouterHandle {
     }
 
     /// Attaches an admitted process. Frames can be queued for it before `then` runs, but its own frames are read only afterwards.
-    pub fn attach(&self, (process, name): (LinkedProcess, &str), socket: Socket, blocks: &[u64], then: impl FnOnce()) {
+    pub fn attach(&self, process: LinkedProcess, name: &str, socket: Socket, blocks: &[u64], then: impl FnOnce()) {
         let id = process.id;
         let outbox = Outbox::with_urgent_limit(HELD_BYTES, UNREAD_BYTES);
         let (pace, not_reading) = self.with(|router| router.attach(id, name.to_owned(), outbox.clone(), blocks));
@@ -94,7 +93,7 @@ impl RouterHandle {
         let state = self.state.clone();
         let events = self.events.clone();
         self.spawn(async move {
-            let why = serve(&state, (process, pace), socket, (&outbox, gate), &not_reading).await;
+            let why = serve(&state, process, pace, socket, &outbox, gate, &not_reading).await;
             let mut router = state.lock();
             router.now = odeon_sys::clock::now();
             router.lost(id, outbox.take_unsent());
@@ -166,12 +165,12 @@ impl RouterHandle {
 
     /// Sends a lifecycle signal along the same route as messages.
     pub fn signal(&self, to: Direct, name: Option<&str>, body: &[u8]) {
-        self.signal_behind(NOBODY, (to, name), body);
+        self.signal_behind(Direct::NONE, 0, to, name, body);
     }
 
-    /// Sends a lifecycle signal that arrives after everything that a local actor or process has sent in the flow `behind`.
-    pub fn signal_behind(&self, behind: (Direct, u32), (to, name): (Direct, Option<&str>), body: &[u8]) {
-        let (from, flow) = if behind.0.node == self.me.node { behind } else { (self.me, 0) };
+    /// Sends a lifecycle signal that arrives after everything that a local actor or process has sent in a flow.
+    pub fn signal_behind(&self, sender: Direct, flow: u32, to: Direct, name: Option<&str>, body: &[u8]) {
+        let (from, flow) = if sender.node == self.me.node { (sender, flow) } else { (self.me, 0) };
         // The bulk class keeps the signal behind large messages that are in flight to the actor's process.
         let header = Header { to, from, flow, class: Class::Bulk, ..Header::new(Kind::Signal) };
         let extension = name.map(Extension::To);
@@ -367,9 +366,11 @@ impl RouterHandle {
 /// Reads and writes a process's link until it closes. Returns the cause if the link failed.
 async fn serve(
     state: &Mutex<Router>,
-    (process, pace): (LinkedProcess, Arc<Pace>),
+    process: LinkedProcess,
+    pace: Arc<Pace>,
     socket: Socket,
-    (outbox, gate): (&Outbox, FrameGate),
+    outbox: &Outbox,
+    gate: FrameGate,
     not_reading: &Notify,
 ) -> Option<String> {
     let (reader, writer) = match socket.split() {

@@ -133,8 +133,10 @@ impl Holds {
     pub(crate) fn push(
         &mut self,
         name: &str,
-        (frame, was): (BytesMut, Direct),
-        (turn, starts): (HoldTurn, bool),
+        frame: BytesMut,
+        was: Direct,
+        turn: HoldTurn,
+        starts: bool,
         now: Time,
     ) -> Result<HoldOutcome, BytesMut> {
         if self.bytes >= self.limit {
@@ -163,8 +165,8 @@ impl Holds {
         let Some(queue) = self.names.get_mut(name) else { return false };
         let key = |held: &HeldFrame| Header::read(&held.frame).ok().map(|(header, _)| message_of(&header));
         let lacks_predecessor = |held: &HeldFrame| {
-            let Some((sender, flow, number)) = key(held) else { return false };
-            let predecessor = (sender, flow, number.wrapping_sub(1));
+            let Some(message) = key(held) else { return false };
+            let predecessor = MessageKey { sequence: message.sequence.wrapping_sub(1), ..message };
             may_return(predecessor, held.was) && !queue.returned.iter().any(|other| key(other) == Some(predecessor))
         };
         queue.must_ask_again = queue.returned.iter().any(lacks_predecessor)
@@ -244,7 +246,7 @@ fn sort_by_sequence(held: Vec<HeldFrame>) -> Vec<HeldFrame> {
     let mut in_order = true;
     for (place, held) in held.iter().enumerate() {
         let Ok((header, _)) = Header::read(&held.frame) else { continue };
-        let (from, flow, number) = message_of(&header);
+        let MessageKey { sender: from, flow, sequence: number } = message_of(&header);
         // A signal has no sequence number, so it keeps its position.
         if flow == 0 || header.kind == Kind::Signal {
             continue;
@@ -274,12 +276,18 @@ mod tests {
     use odeon_protocol::frame::Frame;
     use std::time::Duration;
 
-    const FRESH: (HoldTurn, bool) = (HoldTurn::Last, false);
-    const STARTS: (HoldTurn, bool) = (HoldTurn::Last, true);
-    const BACK: (HoldTurn, bool) = (HoldTurn::First, false);
+    #[derive(Clone, Copy)]
+    struct Arrival {
+        turn: HoldTurn,
+        starts: bool,
+    }
 
-    fn held(frame: &[u8]) -> (BytesMut, Direct) {
-        (BytesMut::from(frame), Direct::NONE)
+    const FRESH: Arrival = Arrival { turn: HoldTurn::Last, starts: false };
+    const STARTS: Arrival = Arrival { turn: HoldTurn::Last, starts: true };
+    const BACK: Arrival = Arrival { turn: HoldTurn::First, starts: false };
+
+    fn hold(holds: &mut Holds, name: &str, frame: &[u8], arrival: Arrival, now: Time) -> Result<HoldOutcome, BytesMut> {
+        holds.push(name, BytesMut::from(frame), Direct::NONE, arrival.turn, arrival.starts, now)
     }
 
     fn frames(held: &[HeldFrame]) -> Vec<&[u8]> {
@@ -290,7 +298,7 @@ mod tests {
     fn returned_frames_are_released_first() {
         let mut holds = Holds::default();
         for (frame, kind) in [(b"new1", FRESH), (b"old1", BACK), (b"old2", BACK), (b"new2", FRESH)] {
-            holds.push("n", held(frame), kind, Time::ZERO).unwrap();
+            hold(&mut holds, "n", frame, kind, Time::ZERO).unwrap();
         }
         assert_eq!(holds.len(), 4);
         assert_eq!(frames(&holds.release("n")), [b"old1", b"old2", b"new1", b"new2"]);
@@ -302,7 +310,7 @@ mod tests {
         let mut holds = Holds::default();
         for (kind, sequence) in [(Kind::Tell, 5), (Kind::Tell, 6), (Kind::Signal, 0), (Kind::Tell, 7)] {
             let frame = Frame::new(Header { flow: 7, sequence, ..Header::new(kind) }, &[], b"");
-            holds.push("n", held(frame.bytes()), FRESH, Time::ZERO).unwrap();
+            hold(&mut holds, "n", frame.bytes(), FRESH, Time::ZERO).unwrap();
         }
         let number = |held: &HeldFrame| Header::read(&held.frame).map(|(header, _)| header.sequence).unwrap();
         assert_eq!(holds.release("n").iter().map(number).collect::<Vec<_>>(), [5, 6, 0, 7]);
@@ -312,7 +320,7 @@ mod tests {
     fn only_signals_before_the_first_message_are_dropped() {
         let mut holds = Holds::default();
         for (name, kind) in [("n", Kind::Signal), ("n", Kind::Tell), ("n", Kind::Signal), ("alone", Kind::Signal)] {
-            holds.push(name, held(Frame::new(Header::new(kind), &[], b"").bytes()), FRESH, Time::ZERO).unwrap();
+            hold(&mut holds, name, Frame::new(Header::new(kind), &[], b"").bytes(), FRESH, Time::ZERO).unwrap();
         }
         for name in ["n", "alone"] {
             assert!(holds.signal_is_first(name));
@@ -329,7 +337,7 @@ mod tests {
         let mut holds = Holds::default();
         for (flow, sequence) in [(7, 1), (8, 5), (7, u32::MAX), (7, 0), (0, 3), (0, 2)] {
             let frame = Frame::new(Header { flow, sequence, ..Header::new(Kind::Tell) }, &[], b"");
-            holds.push("n", held(frame.bytes()), BACK, Time::ZERO).unwrap();
+            hold(&mut holds, "n", frame.bytes(), BACK, Time::ZERO).unwrap();
         }
         let header =
             |held: &HeldFrame| Header::read(&held.frame).map(|(header, _)| (header.flow, header.sequence)).unwrap();
@@ -340,7 +348,7 @@ mod tests {
     #[test]
     fn the_controller_is_asked_once_and_again_when_a_frame_starts_the_actor() {
         let mut holds = Holds::default();
-        let mut push = |kind| holds.push("n", held(b"f"), kind, Time::ZERO);
+        let mut push = |kind| hold(&mut holds, "n", b"f", kind, Time::ZERO);
         assert_eq!(push(FRESH), Ok(HoldOutcome::Ask));
         assert_eq!(push(FRESH), Ok(HoldOutcome::Asked));
         assert_eq!(push(STARTS), Ok(HoldOutcome::Ask));
@@ -350,8 +358,8 @@ mod tests {
     #[test]
     fn a_missing_name_keeps_the_frames_that_start_it() {
         let mut holds = Holds::default();
-        holds.push("n", held(b"find"), FRESH, Time::ZERO).unwrap();
-        holds.push("n", held(b"start"), STARTS, Time::ZERO).unwrap();
+        hold(&mut holds, "n", b"find", FRESH, Time::ZERO).unwrap();
+        hold(&mut holds, "n", b"start", STARTS, Time::ZERO).unwrap();
         assert_eq!(frames(&holds.release_for_missing("n", false)), [b"find"]);
         assert_eq!(frames(&holds.release_for_missing("n", true)), [b"start"]);
     }
@@ -359,22 +367,22 @@ mod tests {
     #[test]
     fn frames_over_the_limit_are_refused_until_others_are_released_or_expire() {
         let mut holds = Holds { limit: 3, ..Holds::default() };
-        assert_eq!(holds.push("n", held(b"abc"), FRESH, Time::ZERO), Ok(HoldOutcome::Ask));
-        assert_eq!(holds.push("n", held(b"d"), FRESH, Time::ZERO), Err("d".into()));
+        assert_eq!(hold(&mut holds, "n", b"abc", FRESH, Time::ZERO), Ok(HoldOutcome::Ask));
+        assert_eq!(hold(&mut holds, "n", b"d", FRESH, Time::ZERO), Err("d".into()));
         assert_eq!(holds.release("n").len(), 1);
-        assert_eq!(holds.push("n", held(b"def"), FRESH, Time::ZERO), Ok(HoldOutcome::Ask));
+        assert_eq!(hold(&mut holds, "n", b"def", FRESH, Time::ZERO), Ok(HoldOutcome::Ask));
         let later = Time::ZERO + HELD_FOR;
-        assert_eq!(holds.push("n", held(b"g"), FRESH, later), Err("g".into()));
+        assert_eq!(hold(&mut holds, "n", b"g", FRESH, later), Err("g".into()));
         assert_eq!(holds.expire(later).len(), 1);
-        assert_eq!(holds.push("n", held(b"g"), FRESH, later), Ok(HoldOutcome::Ask));
+        assert_eq!(hold(&mut holds, "n", b"g", FRESH, later), Ok(HoldOutcome::Ask));
     }
 
     #[test]
     fn held_frames_expire() {
         let mut holds = Holds::default();
         let later = Time::ZERO + Duration::from_secs(6);
-        holds.push("n", held(b"early"), FRESH, Time::ZERO).unwrap();
-        holds.push("n", held(b"late"), FRESH, later).unwrap();
+        hold(&mut holds, "n", b"early", FRESH, Time::ZERO).unwrap();
+        hold(&mut holds, "n", b"late", FRESH, later).unwrap();
         assert!(holds.expire(later).is_empty());
         let expired = holds.expire(Time::ZERO + HELD_FOR);
         assert_eq!(expired.len(), 1);

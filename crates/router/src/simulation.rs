@@ -179,7 +179,7 @@ impl SimulatedAgent {
     }
 
     /// Sends a stop signal to a local actor.
-    pub fn stop(&mut self, (node, boot): (NodeId, Boot), to: Direct) {
+    pub fn stop(&mut self, node: NodeId, boot: Boot, to: Direct) {
         let from = Direct { node, boot, serial: Serial(0) };
         let header = Header { to, from, class: Class::Bulk, ..Header::new(Kind::Signal) };
         let mut frame = BytesMut::new();
@@ -196,7 +196,7 @@ impl SimulatedAgent {
     }
 
     /// Notifies all processes that these blocks of this agent are lost.
-    pub fn say_lost(&self, (node, boot): (NodeId, Boot), blocks: &[u64]) {
+    pub fn say_lost(&self, node: NodeId, boot: Boot, blocks: &[u64]) {
         let message = FromAgent::Lost { node, boot, blocks: blocks.to_vec(), reason: Reason::WorkerLost };
         self.router.control_all(&message);
     }

@@ -112,7 +112,7 @@ impl TroupeRoutes {
         };
         if message.kind == Kind::Ask || message.kind == Kind::Tell && message.flow != 0 {
             *self.in_hand.entry(member).or_default() += 1;
-            self.handed.add((troupe, member), message);
+            self.handed.add(troupe, member, message);
         }
         if !view.used.contains(&member) {
             view.used.push(member);
@@ -130,13 +130,13 @@ impl TroupeRoutes {
     }
 
     /// Removes a message from a member's load because it was returned, could not be delivered, or was an ask that has finished.
-    pub(crate) fn came_back(&mut self, member: Direct, (sender, flow): (Direct, u32), number: u32) {
+    pub(crate) fn came_back(&mut self, member: Direct, sender: Direct, flow: u32, number: u32) {
         let had = self.handed.remove(member, (sender, flow), number, 1);
         self.reduce_load(member, had);
     }
 
     /// Like `came_back`, but for an unknown member. An agent does not name the member if it belonged to one of its earlier incarnations.
-    pub(crate) fn came_back_from_any(&mut self, (sender, flow): (Direct, u32), number: u32) {
+    pub(crate) fn came_back_from_any(&mut self, sender: Direct, flow: u32, number: u32) {
         if let Some(member) = self.handed.remove_from_any((sender, flow), number) {
             self.reduce_load(member, 1);
         }
@@ -221,7 +221,7 @@ mod tests {
     }
 
     /// Reports that the member has settled its share of a range of messages.
-    fn report(member: Direct, (first, count): (u32, u64)) -> Header {
+    fn report(member: Direct, first: u32, count: u64) -> Header {
         Header {
             from: member,
             to: place(1, 99),
@@ -248,7 +248,7 @@ mod tests {
         assert_eq!(picked(&mut troupes, 1), (11, false));
         assert_eq!(picked(&mut troupes, 2), (10, true));
         assert_eq!(picked(&mut troupes, 3), (11, false));
-        troupes.settled(&report(place(1, 11), (1, 3)));
+        troupes.settled(&report(place(1, 11), 1, 3));
         assert_eq!(picked(&mut troupes, 4), (11, false));
     }
 
@@ -288,7 +288,7 @@ mod tests {
         let mut used = troupes.in_use(later);
         used.sort_unstable();
         assert_eq!(used, [place(1, 1), place(1, 3)]);
-        troupes.settled(&report(place(1, 10), (0, 1)));
+        troupes.settled(&report(place(1, 10), 0, 1));
         assert_eq!(troupes.in_use(later), [place(1, 3)]);
     }
 

@@ -29,17 +29,22 @@ use std::{
     hash::Hash,
 };
 
-/// The sender, flow and sequence number of a message.
-pub(crate) type MessageKey = (Direct, u32, u32);
+/// Identifies a message.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(crate) struct MessageKey {
+    pub(crate) sender: Direct,
+    pub(crate) flow: u32,
+    pub(crate) sequence: u32,
+}
 
 /// Returns the key of a message. The key is not unique for messages outside a flow (flow 0).
 pub(super) const fn message_of(header: &Header) -> MessageKey {
-    (header.from, header.flow, header.sequence)
+    MessageKey { sender: header.from, flow: header.flow, sequence: header.sequence }
 }
 
 /// Returns the key of the original message, given the header of its returned frame.
 pub(super) const fn message_back(returned: &Header) -> MessageKey {
-    (returned.to, returned.flow, returned.sequence)
+    MessageKey { sender: returned.to, flow: returned.flow, sequence: returned.sequence }
 }
 
 /// The latest destinations of a flow whose messages were held for a name.
@@ -131,7 +136,7 @@ pub(super) struct WrittenOff {
 impl WrittenOff {
     /// Records a message that was returned to its sender with `may_have_run`.
     pub(super) fn add(&mut self, message: MessageKey, now: Time) {
-        if message.1 != 0 {
+        if message.flow != 0 {
             self.given_back.of(message, now);
         }
     }
@@ -158,7 +163,7 @@ impl WrittenOff {
 
     /// Like [`Self::sent_on`], for a message that has not been sent to any address before.
     pub(super) fn first_sent_on(&mut self, message: &Header, place: Direct, now: Time) {
-        let previous = (message.from, message.flow, message.sequence.wrapping_sub(1));
+        let previous = MessageKey { sequence: message.sequence.wrapping_sub(1), ..message_of(message) };
         let has_one_destination = message.has(flags::OPENS) || self.unrecorded == Some((previous, place));
         if has_one_destination && self.sent_on.get(&(message.from, message.flow)).is_none() {
             self.unrecorded = Some((message_of(message), place));
@@ -182,7 +187,7 @@ impl WrittenOff {
     }
 
     /// Like [`Self::sent_on`], for a message that the agent of the address `was` has bounced.
-    pub(super) fn bounced_on(&mut self, message: &Header, (was, place): (Direct, Direct), now: Time) {
+    pub(super) fn bounced_on(&mut self, message: &Header, was: Direct, place: Direct, now: Time) {
         if message.flow == 0 {
             return;
         }
@@ -195,7 +200,7 @@ impl WrittenOff {
     }
 
     /// Records the destination of a fence that was routed by name. A fence that came back updates the entry only if it is the recorded one.
-    pub(super) fn fence(&mut self, fence: &Header, (place, is_first): (Direct, bool), now: Time) {
+    pub(super) fn fence(&mut self, fence: &Header, place: Direct, is_first: bool, now: Time) {
         let key = (fence.from, fence.flow);
         let number = fence.sequence;
         let is_known =
@@ -208,25 +213,25 @@ impl WrittenOff {
     /// Returns whether a later message of the same flow went to an address other than `place`, the original destination of this message.
     ///
     /// An earlier incarnation of the agent at `place` counts as the same address, because the current incarnation returns its messages.
-    pub(super) fn is_overtaken(&self, (sender, flow, number): MessageKey, place: Direct) -> bool {
-        self.sent_on.get(&(sender, flow)).is_some_and(|flow| flow.overtakes(number, place))
+    pub(super) fn is_overtaken(&self, key: MessageKey, place: Direct) -> bool {
+        self.sent_on.get(&(key.sender, key.flow)).is_some_and(|flow| flow.overtakes(key.sequence, place))
     }
 
     /// Like [`Self::is_overtaken`], for a message that the agent of `place` has bounced without passing it to a worker.
     ///
     /// An agent bounces such messages in the order in which they were sent, so those that it bounced earlier have not overtaken this one.
     /// They can have higher numbers, because threads that share a flow number a message before they queue it.
-    pub(super) fn is_overtaken_since_bounce(&self, (sender, flow, number): MessageKey, place: Direct) -> bool {
-        self.sent_on.get(&(sender, flow)).is_some_and(|flow| {
+    pub(super) fn is_overtaken_since_bounce(&self, key: MessageKey, place: Direct) -> bool {
+        self.sent_on.get(&(key.sender, key.flow)).is_some_and(|flow| {
             let message = flow.message.filter(|_| flow.bounced_by != Some(place));
-            SentOn { message, ..*flow }.overtakes(number, place)
+            SentOn { message, ..*flow }.overtakes(key.sequence, place)
         })
     }
 
     /// Returns the destination of a message, if it is the latest one of its flow that was held for a name.
-    pub(super) fn destination(&self, (sender, flow, number): MessageKey) -> Option<Direct> {
-        let (place, latest) = self.sent_on.get(&(sender, flow))?.message?;
-        (latest == number).then_some(place)
+    pub(super) fn destination(&self, key: MessageKey) -> Option<Direct> {
+        let (place, latest) = self.sent_on.get(&(key.sender, key.flow))?.message?;
+        (latest == key.sequence).then_some(place)
     }
 
     /// Forgets any earlier message or flow with the same numbers as this new message, because processes reuse numbers.
@@ -238,7 +243,7 @@ impl WrittenOff {
         self.came_back.forget(&message_of(message));
         if message.has(flags::OPENS) {
             self.sent_on.forget(&(message.from, message.flow));
-            self.unrecorded.take_if(|((from, flow, _), _)| (*from, *flow) == (message.from, message.flow));
+            self.unrecorded.take_if(|(key, _)| key.sender == message.from && key.flow == message.flow);
         }
     }
 
@@ -310,7 +315,7 @@ mod tests {
         assert!(is_overtaken(&all, 1, 7) && is_overtaken(&all, u32::MAX, 7));
         assert!(!is_overtaken(&all, 2, 7) && !is_overtaken(&all, 3, 7), "neither the last message nor later ones");
         assert!(!is_overtaken(&all, 1, 8), "messages to one address stay in order");
-        assert!(!all.is_overtaken((at(1), 4, 1), at(7)));
+        assert!(!all.is_overtaken(MessageKey { sender: at(1), flow: 4, sequence: 1 }, at(7)));
         all.sent_on(&sent(1), at(9), Time::ZERO);
         assert!(!is_overtaken(&all, 2, 8) && is_overtaken(&all, 0, 8));
     }
@@ -337,15 +342,15 @@ mod tests {
     fn a_fence_counts_until_it_expires_although_earlier_ones_are_resent_after_it() {
         let mut all = WrittenOff::default();
         all.sent_on(&sent(1), at(8), Time::ZERO);
-        all.fence(&sent(6), (at(8), true), Time::ZERO);
+        all.fence(&sent(6), at(8), true, Time::ZERO);
         // Both messages come back and are rerouted to another address.
         assert!(!is_overtaken(&all, 1, 8));
         all.sent_on(&sent(1), at(9), Time::ZERO);
-        all.fence(&sent(6), (at(9), false), Time::ZERO);
+        all.fence(&sent(6), at(9), false, Time::ZERO);
         assert!(is_overtaken(&all, 2, 7) && !is_overtaken(&all, 1, 9));
-        all.fence(&sent(5), (at(7), false), Time::ZERO + COMES_BACK_FOR / 2);
+        all.fence(&sent(5), at(7), false, Time::ZERO + COMES_BACK_FOR / 2);
         assert!(is_overtaken(&all, 2, 7), "a fence that was addressed directly changes nothing");
-        all.fence(&sent(6), (at(9), false), Time::ZERO + COMES_BACK_FOR / 2);
+        all.fence(&sent(6), at(9), false, Time::ZERO + COMES_BACK_FOR / 2);
         all.tick(Time::ZERO + COMES_BACK_FOR);
         assert!(is_overtaken(&all, 2, 7), "using the entry has extended its lifetime");
         all.tick(Time::ZERO + 2 * COMES_BACK_FOR);

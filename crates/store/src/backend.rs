@@ -60,13 +60,16 @@ impl StateBackend {
     /// Sends a batch to one of those parties. The boot is set if the party accepts requests over the data link.
     pub(crate) async fn ask(
         &self,
-        party: (NodeId, Option<Boot>),
+        party: NodeId,
+        boot: Option<Boot>,
         number: u64,
         requests: Vec<StateRequest>,
     ) -> Result<StateAnswers, StoreError> {
         match self {
             Self::Replicas(convention) => {
-                match convention.call_over_link(party, PeerRequest::States { number, requests }, REPLICA_TIMEOUT).await
+                match convention
+                    .call_over_link(party, boot, PeerRequest::States { number, requests }, REPLICA_TIMEOUT)
+                    .await
                 {
                     Ok(PeerReply::States(answers)) => Ok(answers),
                     Ok(_) => Err(StoreError::UnexpectedReply),

@@ -11,13 +11,16 @@ const WINDOW: Duration = Duration::from_secs(15);
 pub(super) struct MissedProbes(BTreeMap<(NodeId, Boot), (Option<Time>, Time)>);
 
 impl MissedProbes {
-    pub(super) fn add(&mut self, host: (NodeId, Boot), now: Time) {
+    pub(super) fn add(&mut self, node: NodeId, boot: Boot, now: Time) {
         self.0.retain(|_, (_, last)| now.since(*last) < WINDOW);
-        self.0.entry(host).and_modify(|times| *times = (Some(times.1), now)).or_insert((None, now));
+        self.0.entry((node, boot)).and_modify(|times| *times = (Some(times.1), now)).or_insert((None, now));
     }
 
-    pub(super) fn is_unsteady(&self, host: (NodeId, Boot), now: Time) -> bool {
-        self.0.get(&host).and_then(|(previous, _)| *previous).is_some_and(|previous| now.since(previous) < WINDOW)
+    pub(super) fn is_unsteady(&self, node: NodeId, boot: Boot, now: Time) -> bool {
+        self.0
+            .get(&(node, boot))
+            .and_then(|(previous, _)| *previous)
+            .is_some_and(|previous| now.since(previous) < WINDOW)
     }
 }
 
@@ -28,13 +31,14 @@ mod tests {
     #[test]
     fn two_recent_misses_count_but_not_against_the_next_incarnation() {
         let mut misses = MissedProbes::default();
-        let host = (NodeId(1), Boot(1));
-        misses.add(host, Time::ZERO);
-        assert!(!misses.is_unsteady(host, Time::ZERO));
-        misses.add(host, Time::ZERO);
-        assert!(misses.is_unsteady(host, Time::ZERO));
+        let node = NodeId(1);
+        let boot = Boot(1);
+        misses.add(node, boot, Time::ZERO);
+        assert!(!misses.is_unsteady(node, boot, Time::ZERO));
+        misses.add(node, boot, Time::ZERO);
+        assert!(misses.is_unsteady(node, boot, Time::ZERO));
         assert!(
-            !misses.is_unsteady((NodeId(1), Boot(2)), Time::ZERO) && !misses.is_unsteady(host, Time::ZERO + WINDOW)
+            !misses.is_unsteady(NodeId(1), Boot(2), Time::ZERO) && !misses.is_unsteady(node, boot, Time::ZERO + WINDOW)
         );
     }
 }

@@ -286,22 +286,22 @@ impl Gossip {
 
     /// Returns whether an incarnation has recently missed several of this host's direct probes.
     #[must_use]
-    pub fn is_unsteady(&self, host: (NodeId, Boot), now: Time) -> bool {
-        self.misses.is_unsteady(host, now)
+    pub fn is_unsteady(&self, node: NodeId, boot: Boot, now: Time) -> bool {
+        self.misses.is_unsteady(node, boot, now)
     }
 
     /// Returns whether this agent has recently stalled several times. The other hosts cannot rely on their probes for that, because
     /// these are rare in a large cluster, and can all fall between periodic stalls.
     #[must_use]
     pub fn is_stalling(&self, now: Time) -> bool {
-        self.is_unsteady((self.me.node, self.me.boot), now)
+        self.is_unsteady(self.me.node, self.me.boot, now)
     }
 
     /// Runs the timers that are due.
     pub fn tick(&mut self, now: Time) {
         let late = self.due().map_or(Duration::ZERO, |due| now.since(due));
         if late >= LATE {
-            self.misses.add((self.me.node, self.me.boot), now);
+            self.misses.add(self.me.node, self.me.boot, now);
             self.put_off_verdicts(now, late);
             // Suspects are probed at once, because their replies or verdicts may have been missed during the stall.
             self.suspects.values_mut().for_each(|suspicion| *suspicion = Suspicion { since: now, ask_at: now });
@@ -320,7 +320,7 @@ impl Gossip {
             let _ = self.foca.handle_timer(timer, &mut self.out);
             // `foca` asks other hosts for help only if the direct probe has no answer.
             if let Some(Id { node, boot, .. }) = probed.filter(|_| self.out.datagrams.len() > sent && late < LATE) {
-                self.misses.add((node, boot), now);
+                self.misses.add(node, boot, now);
             }
         }
         if self.call_at.is_some_and(|at| at <= now) {

@@ -171,7 +171,7 @@ fn a_host_notices_its_periodic_stalls_even_if_it_answers_every_probe() {
             assert_eq!(world.agents[&slow].is_stalling(world.now), stalls >= 2, "phase {phase}, stall {stalls}");
         }
         assert!(!world.agents[&NodeId(1)].is_stalling(world.now));
-        unnoticed_by_probes += usize::from(!world.agents[&NodeId(1)].is_unsteady((slow, Boot(1)), world.now));
+        unnoticed_by_probes += usize::from(!world.agents[&NodeId(1)].is_unsteady(slow, Boot(1), world.now));
         world.run(seconds(15));
         assert!(!world.agents[&slow].is_stalling(world.now));
     }

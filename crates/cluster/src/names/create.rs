@@ -40,7 +40,7 @@ impl<R, H: NameContext> NameTurn<'_, R, H> {
         self.want(name, Want { spec: Some(spec), intent: Intent::Create, stale: false, here: false }, creator);
     }
 
-    pub(super) fn place_here(&mut self, name: &Arc<str>, (spec, intent): (Spec, Intent), reply: R) {
+    pub(super) fn place_here(&mut self, name: &Arc<str>, spec: Spec, intent: Intent, reply: R) {
         let creator = self.creator(&spec, reply, true);
         self.want(name, Want { spec: Some(spec), intent, stale: true, here: true }, creator);
     }
@@ -306,7 +306,8 @@ impl<R, H: NameContext> NameTurn<'_, R, H> {
     pub(super) fn host_answered(
         &mut self,
         name: &Arc<str>,
-        (host, request): (NodeId, u64),
+        host: NodeId,
+        request: u64,
         answer: Result<Placement, Refusal>,
     ) {
         let now = self.now;

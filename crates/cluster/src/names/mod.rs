@@ -436,15 +436,13 @@ impl<R, H: NameContext> NameTurn<'_, R, H> {
     fn handle(&mut self, event: NameEvent<R>) {
         match event {
             NameEvent::Create { name, spec, reply } => self.create(&name, spec, reply),
-            NameEvent::PlaceHere { name, spec, intent, reply } => self.place_here(&name, (spec, intent), reply),
+            NameEvent::PlaceHere { name, spec, intent, reply } => self.place_here(&name, spec, intent, reply),
             NameEvent::Adopt { adoption, reply } => self.adopt(adoption, reply),
             NameEvent::Missed { name, starts, stale } => self.missed(&name, starts, stale),
             NameEvent::Read { name, record: Ok(record) } => self.decide(&name, record),
             NameEvent::Read { name, record: Err(why) } => self.fail(&name, why),
             NameEvent::HostChosen { search, bid, chosen } => self.host_chosen(search, bid, chosen),
-            NameEvent::HostAnswered { name, request, host, answer } => {
-                self.host_answered(&name, (host, request), answer)
-            }
+            NameEvent::HostAnswered { name, request, host, answer } => self.host_answered(&name, host, request, answer),
             NameEvent::NoWorker { bid, why } => self.not_here(bid, why),
             NameEvent::Claimed { bid, seat, answer } => self.claimed(bid, seat, answer),
             NameEvent::Told { command, then, answer } => self.on_reported(command, then, answer),

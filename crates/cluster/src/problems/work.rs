@@ -184,7 +184,7 @@ mod tests {
         let message = StoredMessage { name: "Pay".into(), type_id: 1, value };
         let delivery = Delivery::new(Address::named("t/b", true), true, message.clone(), 1000);
         record.outbox.insert(DeliveryId { epoch: 2, number: 3 }, Delivery { error: Some("full".into()), ..delivery });
-        reminders::set(&mut record, "it's".into(), message, (2000, 0), false);
+        reminders::set(&mut record, "it's".into(), message, 2000, 0, false);
         let mut state = Vec::new();
         begin_state(&mut state);
         record.append_to(&mut state);

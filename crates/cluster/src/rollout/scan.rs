@@ -31,6 +31,14 @@ pub(super) const FINDINGS_MAX: usize = 256;
 /// A finding names at most this many actors.
 const EXAMPLES_MAX: usize = 5;
 
+/// The stored form of a type's states, or of its arguments.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct LayoutKey {
+    type_name: String,
+    is_state: bool,
+    fields: Vec<SavedField>,
+}
+
 /// The actors to which a finding applies.
 #[derive(Debug, Default)]
 pub(super) struct Affected {
@@ -73,7 +81,7 @@ pub struct StateScan<'a> {
     removed_messages: RemovedMessages<'a>,
     stored_messages: Vec<MessageScan<'a>>,
     details: DetailScan<'a>,
-    layouts: BTreeMap<(String, bool, Vec<SavedField>), Layout>,
+    layouts: BTreeMap<LayoutKey, Layout>,
     findings: BTreeMap<(Severity, String, String), Affected>,
 }
 
@@ -141,7 +149,7 @@ impl<'a> StateScan<'a> {
             && let Ok(mut fields) = read_fields(state)
         {
             let values: Vec<_> = fields.iter_mut().map(|field| std::mem::take(&mut field.value)).collect();
-            self.check(name, (type_name.to_owned(), true, fields), &values);
+            self.check(name, LayoutKey { type_name: type_name.to_owned(), is_state: true, fields }, &values);
         }
         for (finding, example) in self.details.check_state(name, type_name, state) {
             self.add(finding, example);
@@ -210,18 +218,22 @@ impl<'a> StateScan<'a> {
             && let (Some(shape), value) = split_args(args)
         {
             let field = SavedField { shape: shape.to_vec(), ..SavedField::default() };
-            self.check(name, (type_name.to_owned(), false, vec![field]), &[value.to_vec()]);
+            self.check(
+                name,
+                LayoutKey { type_name: type_name.to_owned(), is_state: false, fields: vec![field] },
+                &[value.to_vec()],
+            );
         }
     }
 
-    fn check(&mut self, name: &str, key: (String, bool, Vec<SavedField>), values: &[Vec<u8>]) {
-        let type_name = key.0.clone();
-        let is_state = key.1;
+    fn check(&mut self, name: &str, key: LayoutKey, values: &[Vec<u8>]) {
+        let type_name = key.type_name.clone();
+        let is_state = key.is_state;
         if !self.layouts.contains_key(&key) {
             if self.layouts.len() >= LAYOUTS_MAX {
                 self.layouts.clear();
             }
-            let saved: Vec<_> = key.2.iter().map(SavedField::parsed).collect();
+            let saved: Vec<_> = key.fields.iter().map(SavedField::parsed).collect();
             let layout = if is_state {
                 Layout::of_state(self.old, self.new, &type_name, &saved)
             } else {

@@ -69,7 +69,7 @@ mod tests {
 
     fn due_at(due: UnixMillis) -> WorkflowRecord {
         let mut record = WorkflowRecord::default();
-        reminders::set(&mut record, "r".into(), message(1), (due, 3_600_000), false);
+        reminders::set(&mut record, "r".into(), message(1), due, 3_600_000, false);
         record
     }
 

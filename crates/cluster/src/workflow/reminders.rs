@@ -16,7 +16,8 @@ pub fn set(
     record: &mut WorkflowRecord,
     key: Arc<str>,
     message: StoredMessage,
-    (due, period): (UnixMillis, u64),
+    due: UnixMillis,
+    period: u64,
     is_starting: bool,
 ) {
     match record.reminders.get_mut(&key) {
@@ -55,7 +56,7 @@ pub fn take_due(record: &mut WorkflowRecord, now: UnixMillis) -> Option<(Arc<str
     let reminder = record.reminders.remove(&key)?;
     if let Some(missed) = now.saturating_sub(reminder.due).checked_div(reminder.period) {
         let due = reminder.due.saturating_add((missed + 1).saturating_mul(reminder.period));
-        set(record, key.clone(), reminder.message.clone(), (due, reminder.period), false);
+        set(record, key.clone(), reminder.message.clone(), due, reminder.period, false);
     }
     Some((key, reminder))
 }
@@ -95,7 +96,7 @@ mod tests {
 
     fn with(due: UnixMillis, period: u64) -> WorkflowRecord {
         let mut record = WorkflowRecord::default();
-        set(&mut record, "r".into(), message(1), (due, period), false);
+        set(&mut record, "r".into(), message(1), due, period, false);
         record
     }
 
@@ -120,7 +121,7 @@ mod tests {
             [(0, 0, false, 500), (0, 0, true, 100), (10, 10, false, 100), (10, 10, true, 100), (10, 20, true, 500)]
         {
             let mut record = with(100, period);
-            set(&mut record, "r".into(), message(2), (500, again), is_starting);
+            set(&mut record, "r".into(), message(2), 500, again, is_starting);
             assert_eq!((next(&record), &record.reminders["r"].message), (Some(expected), &message(2)));
         }
     }

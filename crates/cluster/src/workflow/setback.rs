@@ -52,8 +52,8 @@ mod tests {
     #[test]
     fn a_failed_reminder_is_retried_after_a_setback_and_the_others_keep_their_times() {
         let mut record = WorkflowRecord::default();
-        reminders::set(&mut record, "later".into(), message(1), (11 * HOUR, 0), false);
-        reminders::set(&mut record, "failing".into(), message(1), (10 * HOUR, 24 * HOUR), false);
+        reminders::set(&mut record, "later".into(), message(1), 11 * HOUR, 0, false);
+        reminders::set(&mut record, "failing".into(), message(1), 10 * HOUR, 24 * HOUR, false);
         let (key, reminder) = reminders::take_due(&mut record, 10 * HOUR).unwrap();
         reminders::fail(&mut record, key, reminder, "no", 10 * HOUR);
         assert!(!advance_retries(&mut record, 10 * HOUR - 60_000), "the clocks of hosts may differ by this much");

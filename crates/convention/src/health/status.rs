@@ -154,7 +154,7 @@ fn view(shared: &ConventionCore, member: &Member) -> HostView {
         ..HostView::default()
     };
     shared.peers.facts().fill(&mut view);
-    view.is_unsteady |= shared.seen.is_unsteady((member.node, member.boot));
+    view.is_unsteady |= shared.seen.is_unsteady(member.node, member.boot);
     view
 }
 

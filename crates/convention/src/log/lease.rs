@@ -80,7 +80,7 @@ pub(crate) async fn hold(shared: Arc<ConventionCore>, generation: u64) {
                 }
                 let Some(leader) = shared.leadership.leader() else { continue };
                 unanswered = if is_late { unanswered.and(leader) } else { Unanswered::default() };
-                tokio::spawn(boxed(renew(shared.clone(), (leader, unanswered), renewal, answers.clone())));
+                tokio::spawn(boxed(renew(shared.clone(), leader, unanswered, renewal, answers.clone())));
             }
         }
     }
@@ -112,7 +112,8 @@ fn over(shared: &ConventionCore, over: BootEnd) {
 
 async fn renew(
     shared: Arc<ConventionCore>,
-    (leader, unanswered): (NodeId, Unanswered),
+    leader: NodeId,
+    unanswered: Unanswered,
     renewal: Renewal,
     answers: mpsc::Sender<Renewed>,
 ) {

@@ -119,7 +119,7 @@ async fn decide(
             Some(group) if leader.is_none_or(|leader| leader == shared.me) => {
                 log(shared, group, with_own_address(shared, &commands), attempt).await
             }
-            _ => forward(shared, leader, (&commands, unanswered), attempt).await,
+            _ => forward(shared, leader, &commands, unanswered, attempt).await,
         };
         match outcome {
             Ok(answers) => return Ok(answers),
@@ -187,7 +187,8 @@ fn has_slow_disk(shared: &ConventionCore) -> bool {
 async fn forward(
     shared: &ConventionCore,
     leader: Option<NodeId>,
-    (commands, unanswered): (&Arc<Vec<Command>>, Unanswered),
+    commands: &Arc<Vec<Command>>,
+    unanswered: Unanswered,
     until: Instant,
 ) -> Result<Vec<Answer>, Option<NodeId>> {
     let Some(leader) = leader.filter(|leader| *leader != shared.me) else { return Err(None) };

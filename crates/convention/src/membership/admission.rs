@@ -77,7 +77,7 @@ pub(crate) async fn admit(shared: &ConventionCore, attempt: JoinAttempt) -> Resu
                 return Err(Denied::TokenRole { token, has: joiner.role, wanted: Role::Member }.into());
             }
             let directory = group.machine.read().directory.clone();
-            free_name(shared, &directory, (token, &joiner)).await?;
+            free_name(shared, &directory, token, &joiner).await?;
             Command::Admit { token, joiner, now: unix_now() }
         }
         None => {
@@ -97,8 +97,12 @@ pub(crate) async fn admit(shared: &ConventionCore, attempt: JoinAttempt) -> Resu
 /// Frees the name of a machine that lost its data directory and rejoins as a new host. The old host is evicted once it is declared dead.
 /// Until then it may only be slow, so the new host waits. If the old host is running or had another address, it keeps its name and the name
 /// directory refuses the new host.
-async fn free_name(shared: &ConventionCore, directory: &Directory, joiner: (TokenId, &Joiner)) -> Result<(), Refused> {
-    let (token, joiner) = joiner;
+async fn free_name(
+    shared: &ConventionCore,
+    directory: &Directory,
+    token: TokenId,
+    joiner: &Joiner,
+) -> Result<(), Refused> {
     let same = |host: &&Member| host.node != joiner.node && host_of(&host.address) == host_of(&joiner.address);
     let Some(Member { name, node, dead, .. }) = directory.host_named(&joiner.name).filter(same) else { return Ok(()) };
     if !dead {

@@ -48,7 +48,7 @@ async fn is_good(shared: &ConventionCore, role: Role, file: &Path) -> bool {
 /// Writes a new token to the file. A failed write is retried with the same token, so that unused tokens do not fill the name directory.
 async fn write_new_token(shared: &ConventionCore, role: Role, file: &Path) {
     let token = loop {
-        match tokens::create(shared, (role, false), LIFETIME, None).await {
+        match tokens::create(shared, role, false, LIFETIME, None).await {
             Ok(token) => break token,
             Err(error) => tracing::warn!(%error, "failed to create a join token; retrying"),
         }

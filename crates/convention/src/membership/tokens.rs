@@ -11,7 +11,8 @@ use std::time::Duration;
 
 pub(crate) async fn create(
     shared: &ConventionCore,
-    (role, admin): (Role, bool),
+    role: Role,
+    admin: bool,
     life: Duration,
     uses: Option<u32>,
 ) -> Result<String, ProposeError> {

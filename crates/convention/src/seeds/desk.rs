@@ -160,7 +160,7 @@ impl SeedDesk {
         if let Some(token) = known.into_iter().find(is_fresh) {
             return Ok(token.to_string());
         }
-        let token = tokens::create(shared, (role, false), TOKEN_LIFE, None).await?;
+        let token = tokens::create(shared, role, false, TOKEN_LIFE, None).await?;
         let mut tokens = self.tokens.lock();
         tokens.retain(|token| token.role != role);
         tokens.extend(token.parse::<JoinToken>());

@@ -209,7 +209,7 @@ async fn answer(shared: &Arc<ConventionCore>, from: NodeId, address: SocketAddr,
         Request::HandOn(request) if shared.leadership.leads_by_log() => {
             ConventionReply::Peer(answer_peer(shared, from, address, request).await)
         }
-        Request::HandOn(request) => relay::forward_to_leader(shared, (from, address), request).await,
+        Request::HandOn(request) => relay::forward_to_leader(shared, from, address, request).await,
         Request::OnBehalf { of, seen_at, request } if shared.leadership.voters().contains(&from) => {
             ConventionReply::Peer(answer_peer(shared, of, seen_at, request).await)
         }

@@ -28,8 +28,8 @@ impl GossipView {
         Self { gossip: Mutex::new(Gossip::new(me, boot, random())), states: RwLock::default(), came: Notify::new() }
     }
 
-    pub(crate) fn is_unsteady(&self, host: (NodeId, Boot)) -> bool {
-        self.gossip.lock().is_unsteady(host, now())
+    pub(crate) fn is_unsteady(&self, node: NodeId, boot: Boot) -> bool {
+        self.gossip.lock().is_unsteady(node, boot, now())
     }
 
     /// Returns the number of times that a host was suspected.

@@ -93,7 +93,8 @@ fn choose_relay(shared: &ConventionCore, leader: NodeId, attempt: usize) -> Opti
 /// Relays a request to the leader.
 pub(crate) async fn forward_to_leader(
     shared: &ConventionCore,
-    (of, seen_at): (NodeId, SocketAddr),
+    of: NodeId,
+    seen_at: SocketAddr,
     request: PeerRequest,
 ) -> ConventionReply {
     let Some(leader) = shared.leadership.leader().filter(|leader| ![of, shared.me].contains(leader)) else {

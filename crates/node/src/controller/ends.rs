@@ -15,7 +15,6 @@ use odeon_protocol::{
     Address, Direct, ExitCause, Reason, Serial, WorkerId,
     control::{OnStop, Refusal, Signal, WireCodec, encode},
 };
-use odeon_router::NOBODY;
 use odeon_sys::clock::now;
 use std::sync::Arc;
 
@@ -98,7 +97,7 @@ impl Controller {
                             None => self.on_name(record.released(&name, release)),
                         }
                     }
-                    None => self.named_ended(&name, (serial, record), cause, ending),
+                    None => self.named_ended(&name, serial, record, cause, ending),
                 }
                 self.watched.report_names_stopped(&self.records, &self.parts.convention);
             }
@@ -128,7 +127,8 @@ impl Controller {
     fn named_ended(
         &mut self,
         name: &Arc<str>,
-        (serial, record): (Serial, ActorRecord),
+        serial: Serial,
+        record: ActorRecord,
         cause: ExitCause,
         ending: ActorEnding,
     ) {
@@ -201,16 +201,18 @@ impl Controller {
 
     /// Stops or kills the actor or troupe at this address.
     pub(super) fn end(&mut self, target: &Address, kill: bool) {
-        self.end_behind(NOBODY, target, kill);
+        self.end_behind(Direct::NONE, 0, target, kill);
     }
 
-    /// Like `end`, but the signal travels like a message and follows everything that the sender has sent in the flow `behind`.
-    pub(super) fn end_behind(&mut self, behind: (Direct, u32), target: &Address, kill: bool) {
+    /// Like `end`, but the signal travels like a message and follows everything that the sender has sent in the flow.
+    pub(super) fn end_behind(&mut self, sender: Direct, flow: u32, target: &Address, kill: bool) {
         let body = encode(&if kill { Signal::Kill } else { Signal::Stop });
         match target {
             Address::Direct(place) if self.troupes.keeps(*place) => self.end_troupe(*place, kill),
-            Address::Direct(place) => self.parts.router.signal_behind(behind, (*place, None), &body),
-            Address::Named { name, .. } => self.parts.router.signal_behind(behind, (Direct::NONE, Some(name)), &body),
+            Address::Direct(place) => self.parts.router.signal_behind(sender, flow, *place, None, &body),
+            Address::Named { name, .. } => {
+                self.parts.router.signal_behind(sender, flow, Direct::NONE, Some(name), &body)
+            }
             Address::Troupe(troupe) => self.end_troupe(*troupe, kill),
         }
     }

@@ -39,7 +39,7 @@ impl Controller {
             let within = if is_down { CALL_WAIT_IF_DOWN } else { CALL_WAIT };
             tokio::spawn(boxed(async move {
                 match convention.call(host.node, PeerRequest::Actors, within).await {
-                    Ok(PeerReply::Actors(actors)) => Ok(actor_rows((host.node, host.boot), &host.name, actors)),
+                    Ok(PeerReply::Actors(actors)) => Ok(actor_rows(host.node, host.boot, &host.name, actors)),
                     _ => Err(host.name),
                 }
             }))
@@ -47,7 +47,7 @@ impl Controller {
         let asked: Vec<_> = asked.collect();
         let attached = tokio::spawn(boxed(self.reporter.observer().attached_actors()));
         async move {
-            let mut all = Page::whole(actor_rows((me, boot), &own_name, own.await.unwrap_or_default()));
+            let mut all = Page::whole(actor_rows(me, boot, &own_name, own.await.unwrap_or_default()));
             for host in asked {
                 match host.await {
                     Ok(Ok(actors)) => all.items.extend(actors),
@@ -83,7 +83,7 @@ impl Controller {
     }
 }
 
-fn actor_rows((node, boot): (NodeId, Boot), host: &str, actors: Vec<(WorkerId, ActorInfo)>) -> Vec<ActorRow> {
+fn actor_rows(node: NodeId, boot: Boot, host: &str, actors: Vec<(WorkerId, ActorInfo)>) -> Vec<ActorRow> {
     let row = |(worker, actor): (WorkerId, ActorInfo)| {
         let place = Address::Direct(Direct { node, boot, serial: actor.serial }).to_string();
         ActorRow {

@@ -404,7 +404,7 @@ impl Controller {
                 self.on_ended(process, serial, cause, ends::ActorEnding { not_found, told_to_stop });
             }
             ToAgent::ChildEnded { parent, child, cause } => self.child_exited(parent, child, cause),
-            ToAgent::End { target, kill, sender, flow } => self.end_behind((sender, flow), &target, kill),
+            ToAgent::End { target, kill, sender, flow } => self.end_behind(sender, flow, &target, kill),
             ToAgent::Admin { request, json } => self.on_admin(process, request, &json),
             ToAgent::Capabilities(capabilities) => self.on_capabilities(process, capabilities),
             ToAgent::Load { actors, waiting } => self.processes.load_reported(process, actors, waiting),

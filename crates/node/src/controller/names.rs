@@ -114,8 +114,8 @@ impl Controller {
                 let convention = self.parts.convention.clone();
                 let within = names::wait_of(&spec);
                 let place = PeerRequest::Place { spec: Box::new(spec), intent };
-                let peer = (host, convention.link_peer(host));
-                let answer = async move { convention.call_over_link(peer, place, within).await };
+                let boot = convention.link_peer(host);
+                let answer = async move { convention.call_over_link(host, boot, place, within).await };
                 self.effects.begin(answer, move |controller, answer| {
                     let answer = placed(host, answer);
                     controller.on_name(NameEvent::HostAnswered { name, request, host, answer });

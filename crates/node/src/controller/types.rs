@@ -58,7 +58,7 @@ impl Types {
     }
 
     /// Registers the types of an admitted worker.
-    pub(super) fn add(&mut self, (worker, build): (WorkerId, Build), types: &[TypeInfo]) {
+    pub(super) fn add(&mut self, worker: WorkerId, build: Build, types: &[TypeInfo]) {
         for info in types {
             let known = self.known.entry(info.name.as_str().into());
             let known = known.or_insert_with(|| KnownType { info: info.clone(), workers: BTreeMap::new() });
@@ -183,9 +183,9 @@ mod tests {
     fn the_newer_build_starts_actors_regardless_of_registration_order() {
         let mut types = Types::default();
         let now = |types: &Types| types.workers("a").map(|worker| worker.0).collect::<Vec<_>>();
-        types.add((WorkerId(1), (2, 7)), &[info("a", 5)]);
-        types.add((WorkerId(2), (1, 3)), &[info("a", 5), info("b", 6)]);
-        types.add((WorkerId(3), (2, 7)), &[info("a", 5)]);
+        types.add(WorkerId(1), (2, 7), &[info("a", 5)]);
+        types.add(WorkerId(2), (1, 3), &[info("a", 5), info("b", 6)]);
+        types.add(WorkerId(3), (2, 7), &[info("a", 5)]);
         assert_eq!((now(&types), types.outdated(WorkerId(2))), (vec![1, 3], vec!["a"]));
         assert!(types.outdated(WorkerId(1)).is_empty());
         [1, 3].into_iter().for_each(|worker| types.remove(WorkerId(worker)));
@@ -203,7 +203,7 @@ mod tests {
     #[test]
     fn a_type_is_offered_while_a_worker_runs_it() {
         let mut types = Types::default();
-        types.add((WorkerId(1), (1, 1)), &[info("a", 5)]);
+        types.add(WorkerId(1), (1, 1), &[info("a", 5)]);
         types.remove(WorkerId(1));
         assert!(types.names().is_empty() && types.are(&BTreeSet::new()));
         assert_eq!(types.workers("a").count(), 0);

@@ -139,20 +139,20 @@ pub async fn restore(request: &RestoreRequest, progress: &mut dyn FnMut(&str, u6
             return Err(RestoreError::Alive(living.iter().map(ToString::to_string).collect()));
         }
     }
-    write_data_directory(request, (backup, reader), (&authority, &key), &HostFiles::of(&request.data), progress).await
+    write_data_directory(request, backup, reader, &authority, &key, &HostFiles::of(&request.data), progress).await
 }
 
 /// The identity record is written second to last, so an interrupted restore can be repeated in the same place. The log is written last, and
 /// an agent refuses to start without it.
 pub(super) async fn write_data_directory(
     request: &RestoreRequest,
-    archive: (Backup, ArchiveReader),
-    keys: (&Authority, &NodeKey),
+    backup: Backup,
+    reader: ArchiveReader,
+    authority: &Authority,
+    key: &NodeKey,
     files: &HostFiles,
     progress: &mut dyn FnMut(&str, u64),
 ) -> Result<Restored, RestoreError> {
-    let (backup, reader) = archive;
-    let (authority, key) = keys;
     let data = &request.data;
     let contents = verify(reader, &mut |bytes| progress("checking", bytes))?;
     let belonging = belong(&backup, authority, key).map_err(|error| unusable(&error))?;

@@ -36,7 +36,7 @@ pub async fn restore_simulated(
     let restored = async {
         let (backup, reader) = ArchiveReader::open(&request.file)?;
         let authority = authority_of(&backup)?;
-        write_data_directory(request, (backup, reader), (&authority, key), &files(log, states), &mut |_, _| {}).await
+        write_data_directory(request, backup, reader, &authority, key, &files(log, states), &mut |_, _| {}).await
     };
     restored.await.map(drop).map_err(|error| error.to_string())
 }

@@ -55,22 +55,23 @@ pub(crate) async fn greet(
         ProcessGreeting::Worker { .. } => launch::START_WAIT_MAX,
         _ => HELLO_WAIT,
     };
-    let hello = match time::timeout(wait, hello(&mut socket)).await {
-        Ok(Ok(hello)) => hello,
+    let (hello, memory) = match time::timeout(wait, hello(&mut socket)).await {
+        Ok(Ok(received)) => received,
         Ok(Err(why)) => {
             refuse(&mut socket, &why).await;
             return Err(why);
         }
         Err(_) => return Err(HandshakeError::Silent(wait)),
     };
-    admit(kit, id, greeting, hello, socket).await
+    admit(kit, id, greeting, hello, memory, socket).await
 }
 
 async fn admit(
     kit: &Kit,
     id: WorkerId,
     greeting: ProcessGreeting,
-    (hello, memory): (ProcessHello, Option<OwnedFd>),
+    hello: ProcessHello,
+    memory: Option<OwnedFd>,
     mut socket: Socket,
 ) -> Result<(), HandshakeError> {
     let process = LinkedProcess { id, is_remote: matches!(greeting, ProcessGreeting::Remote(_)) };
@@ -98,7 +99,7 @@ async fn admit(
     };
     // The controller has already admitted the process, and there is no link that would report its exit.
     sent.inspect_err(|_| kit.events.push(WorkerEvent::NotWelcomed { process: id }))?;
-    kit.router.attach((process, &name), socket, &blocks, || kit.events.push(WorkerEvent::Admitted { process: id }));
+    kit.router.attach(process, &name, socket, &blocks, || kit.events.push(WorkerEvent::Admitted { process: id }));
     Ok(())
 }
 

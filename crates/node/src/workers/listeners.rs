@@ -77,7 +77,7 @@ impl Listeners {
                 declared: names.into_iter().cloned().collect(),
             });
         }
-        declared.iter().map(|(name, default)| self.one(unit, (name, default), deployed)).collect()
+        declared.iter().map(|(name, default)| self.one(unit, name, default, deployed)).collect()
     }
 
     /// Returns the names and addresses of a unit's sockets.
@@ -103,7 +103,8 @@ impl Listeners {
     fn one(
         &mut self,
         unit: u32,
-        (name, default): (&str, &str),
+        name: &str,
+        default: &str,
         deployed: &DeployedListeners,
     ) -> Result<OwnedFd, ListenerError> {
         let wanted = self.asked.get(name).or(deployed.addresses.get(name)).map_or(default, String::as_str);

@@ -61,7 +61,7 @@ impl Workflows {
         type_name: Option<String>,
         after: Option<String>,
     ) -> Result<Page<ReminderRow>, Refusal> {
-        let mut page = self.rows((type_name, after), UnixMillis::MAX, ReminderRow::all).await?;
+        let mut page = self.rows(type_name, after, UnixMillis::MAX, ReminderRow::all).await?;
         page.items.sort_by(|one, other| (one.due, &one.name).cmp(&(other.due, &other.name)));
         let now = self.now();
         let overdue = page.items.iter_mut().filter(|row| row.due < now).map(|row| (&*row.name, &mut row.error));
@@ -74,7 +74,7 @@ impl Workflows {
         let rows = |name: &str, record: &WorkflowRecord| {
             DeliveryRow::all(name, record, now).filter(|row| !stuck || row.is_stuck()).collect()
         };
-        let mut page = self.rows((None, after), workflow::after(self.latest_time(), OUTBOX_DUE_WITHIN), rows).await?;
+        let mut page = self.rows(None, after, workflow::after(self.latest_time(), OUTBOX_DUE_WITHIN), rows).await?;
         let open = page.items.iter_mut().filter(|row| !row.rejected);
         self.add_wake_errors(open.map(|row| (&*row.sender, &mut row.error)).collect()).await;
         Ok(page)
@@ -87,8 +87,7 @@ impl Workflows {
     ) -> Result<Page<TaskRow>, Refusal> {
         let now = self.now();
         let rows = |name: &str, record: &WorkflowRecord| TaskRow::all(name, record, now);
-        let mut page =
-            self.rows((type_name, after), workflow::after(self.latest_time(), TASK_DUE_WITHIN), rows).await?;
+        let mut page = self.rows(type_name, after, workflow::after(self.latest_time(), TASK_DUE_WITHIN), rows).await?;
         self.add_wake_errors(page.items.iter_mut().map(|row| (&*row.name, &mut row.error)).collect()).await;
         Ok(page)
     }
@@ -112,7 +111,7 @@ impl Workflows {
                 .chain((has_own || has_hook || has_outcome).then(|| name.to_owned()))
                 .collect()
         };
-        self.rows((None, None), UnixMillis::MAX, poisoned).await.map(|page| page.items).unwrap_or_default()
+        self.rows(None, None, UnixMillis::MAX, poisoned).await.map(|page| page.items).unwrap_or_default()
     }
 
     /// Replaces the stored errors of actors that cannot run, because such an actor cannot save why.
@@ -127,7 +126,8 @@ impl Workflows {
     /// Returns the rows of the actors in one page of the due index.
     async fn rows<T>(
         &self,
-        (type_name, after): (Option<String>, Option<String>),
+        type_name: Option<String>,
+        after: Option<String>,
         until: UnixMillis,
         rows_of: impl Fn(&str, &WorkflowRecord) -> Vec<T>,
     ) -> Result<Page<T>, Refusal> {

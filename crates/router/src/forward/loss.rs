@@ -192,10 +192,10 @@ impl Router {
 
     /// Fails an ask that will never get a reply. If the asker sent the message itself, the message is no longer outstanding either.
     fn fail_lost(&mut self, ask: LostAsk, why: &Why) {
-        let LostAsk { key, of, message: (sender, flow, number) } = ask;
+        let LostAsk { key, of, message } = ask;
         self.ask_over(&ask);
-        if key.0 == sender {
-            self.troupes.came_back(of, (sender, flow), number);
+        if key.0 == message.sender {
+            self.troupes.came_back(of, message.sender, message.flow, message.sequence);
         }
         self.fail(key, of, why);
     }

@@ -41,7 +41,7 @@ impl Router {
                 if wants_more {
                     self.events.push(RouterEvent::TroupeBusy { troupe });
                 }
-                let Some(frame) = through(troupe, (header, member), frame) else { return };
+                let Some(frame) = through(troupe, header, member, frame) else { return };
                 let Ok((header, _)) = Header::read(&frame) else { return };
                 self.deliver(origin, &header, frame);
             }
@@ -58,7 +58,7 @@ impl Router {
     /// Returns a fence that was sent to a troupe's name, because it could follow the messages of only one member. Instead,
     /// [`Router::members_lost`] reports the messages of lost members.
     fn return_fence(&mut self, troupe: Direct, header: Header, frame: BytesMut) {
-        let Some(Ok(fence)) = through(troupe, (header, troupe), frame).map(|frame| back::read(&frame)) else { return };
+        let Some(Ok(fence)) = through(troupe, header, troupe, frame).map(|frame| back::read(&frame)) else { return };
         let back = back::returned(&fence, &Why::not_run(Reason::Moved, "the name belongs to a troupe"));
         if let Ok((header, _)) = Header::read(&back) {
             self.answer(&header, back);
@@ -69,7 +69,7 @@ impl Router {
         let name = troupe_name(troupe);
         let starts = false;
         let turn = if came_back { HoldTurn::First } else { HoldTurn::Last };
-        match self.holds.push(&name, (frame, Direct::NONE), (turn, starts), self.now) {
+        match self.holds.push(&name, frame, Direct::NONE, turn, starts, self.now) {
             Ok(HoldOutcome::Ask) => self.events.push(RouterEvent::TroupeMissed { troupe }),
             Ok(HoldOutcome::Asked) => {}
             Err(frame) => {
@@ -81,7 +81,7 @@ impl Router {
 
     /// Bounces another agent's message for a troupe, so that the sender's agent chooses the member.
     fn bounce_to_chooser(&mut self, troupe: Direct, header: Header, frame: BytesMut) {
-        if let Some(frame) = through(troupe, (header, troupe), frame) {
+        if let Some(frame) = through(troupe, header, troupe, frame) {
             self.bounce(frame, &format!("{} is a troupe", troupe_name(troupe)));
         }
     }
@@ -92,7 +92,7 @@ impl Router {
         let header = message.header;
         let is_message = matches!(header.kind, Kind::Tell | Kind::Ask) && !header.has(flags::FENCE);
         let Some(name) = message.to_name().filter(|_| is_message && header.bounced() < BOUNCES_MAX) else {
-            return self.give_up((frame, Direct::NONE), why);
+            return self.give_up(frame, Direct::NONE, why);
         };
         let flags = back::bounced(header.flags & !flags::TROUPE);
         let header = Header { to: Direct::NONE, to_epoch: 0, flags, ..header };
@@ -132,7 +132,7 @@ impl Router {
     pub(super) fn members_lost(&mut self, fits: impl Fn(Direct) -> bool, said: bool) {
         for (member, troupe, (sender, flow)) in self.troupes.handed.flows(&fits) {
             if said || !matches!(self.table.route(member), Route::Peer(_)) {
-                self.tell_lost(member, troupe, (sender, flow));
+                self.tell_lost(member, troupe, sender, flow);
                 continue;
             }
             // The fence follows the messages to the member's agent, so it comes back after all messages that the agent returns.
@@ -145,7 +145,7 @@ impl Router {
     }
 
     /// Reports to a sender that the messages of its flow which were outstanding at a lost member are lost.
-    pub(super) fn tell_lost(&mut self, member: Direct, troupe: Direct, (sender, flow): (Direct, u32)) {
+    pub(super) fn tell_lost(&mut self, member: Direct, troupe: Direct, sender: Direct, flow: u32) {
         for (first, count) in self.troupes.handed.take(member, (sender, flow)) {
             let header = Header {
                 class: Class::Urgent,
@@ -179,9 +179,9 @@ impl Router {
         );
         for mut held in self.holds.release(&troupe_name(troupe)) {
             match self.age(&mut held) {
-                Err(late) => self.give_up((&held.frame, Direct::NONE), &late),
+                Err(late) => self.give_up(&held.frame, Direct::NONE, &late),
                 Ok(()) if is_gone => self.without_troupe(troupe, &held.frame, why),
-                Ok(()) => self.give_up((&held.frame, Direct::NONE), why),
+                Ok(()) => self.give_up(&held.frame, Direct::NONE, why),
             }
         }
     }
@@ -199,7 +199,7 @@ fn troupe_name(troupe: Direct) -> String {
 }
 
 /// Readdresses a message to `to`, and records the troupe in an extension.
-fn through(troupe: Direct, (header, to): (Header, Direct), frame: BytesMut) -> Option<BytesMut> {
+fn through(troupe: Direct, header: Header, to: Direct, frame: BytesMut) -> Option<BytesMut> {
     let message = Frame::read(frame.freeze()).ok()?;
     let header = Header { to, to_epoch: 0, flags: header.flags & !flags::TROUPE, ..header };
     let frame = if message.troupe().is_some() {

@@ -273,7 +273,7 @@ impl Router {
 
     /// Updates the load of a troupe member after an ask has closed. Asks in a flow are counted by sequence number instead.
     pub(super) fn ask_over(&mut self, ask: &LostAsk) {
-        let (sender, flow, _) = ask.message;
+        let MessageKey { sender, flow, .. } = ask.message;
         if flow == 0 && sender.node == self.me.node {
             self.troupes.ask_ended(ask.of);
         }
@@ -374,7 +374,7 @@ impl Router {
             Kind::Tell | Kind::Ask | Kind::Signal => self.message(origin, header, frame),
             Kind::Reply | Kind::Failure => {
                 self.ask_ended(&header);
-                self.troupes.came_back(header.from, (header.to, header.flow), header.sequence);
+                self.troupes.came_back(header.from, header.to, header.flow, header.sequence);
                 self.answer(&header, frame);
             }
             Kind::Settled => {
@@ -417,7 +417,7 @@ impl Router {
                 return self.pass_to_troupe(origin, known.place, frame);
             }
             if header.has(flags::FENCE) {
-                self.follow(&header, (Direct::NONE, HoldTurn::Last), known.place);
+                self.follow(&header, Direct::NONE, HoldTurn::Last, known.place);
             }
             header.to = known.place;
             header.to_epoch = known.epoch;

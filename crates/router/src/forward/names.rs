@@ -20,20 +20,20 @@ impl Router {
     /// Holds a message until its name is resolved.
     pub(super) fn hold(&mut self, name: &str, frame: BytesMut) {
         let was = to_of(&frame).unwrap_or(Direct::NONE);
-        self.put_aside(name, (frame, was), (HoldTurn::Last, false));
+        self.put_aside(name, frame, was, HoldTurn::Last, false);
     }
 
     /// Holds a message for the next instance of its name, because the address `was` is stale.
     pub(super) fn hold_for_another(&mut self, name: &str, frame: BytesMut, was: Direct, turn: HoldTurn) {
-        self.put_aside(name, (frame, was), (turn, true));
+        self.put_aside(name, frame, was, turn, true);
     }
 
-    fn put_aside(&mut self, name: &str, (frame, was): (BytesMut, Direct), (turn, stale): (HoldTurn, bool)) {
+    fn put_aside(&mut self, name: &str, frame: BytesMut, was: Direct, turn: HoldTurn, stale: bool) {
         let Ok((header, _)) = Header::read(&frame) else { return };
         // A fence must stay behind the messages that it follows, so it counts as starting the actor if they do.
         let starts = header.has(flags::STARTS) && header.kind != Kind::Signal
             || header.has(flags::FENCE) && self.holds.starts(name);
-        match self.holds.push(name, (frame, was), (turn, starts), self.now) {
+        match self.holds.push(name, frame, was, turn, starts, self.now) {
             Ok(HoldOutcome::Ask) => self.events.push(RouterEvent::Missed { name: name.into(), starts, stale }),
             Ok(HoldOutcome::Asked) => {}
             Err(frame) => {
@@ -73,7 +73,7 @@ impl Router {
     /// Delivers a held message to the name's address, or sends it back. Returns the message's origin if it was passed on for delivery.
     fn release_held(&mut self, name: &str, known: NamePlace, mut held: HeldFrame) -> Option<FrameOrigin> {
         if let Err(why) = self.age(&mut held) {
-            self.give_up((&held.frame, held.was), &why);
+            self.give_up(&held.frame, held.was, &why);
             return None;
         }
         let (header, _) = Header::read(&held.frame).ok()?;
@@ -84,7 +84,7 @@ impl Router {
             self.bounce(held.frame, &format!("{name} is now at {}", known.place));
             return None;
         }
-        self.follow(&header, (held.was, held.turn), known.place);
+        self.follow(&header, held.was, held.turn, known.place);
         frame::set_to(&mut held.frame, known.place, known.epoch);
         if self.outlived_its_sender(&header, &held.frame) {
             back::clear_from_epoch(&mut held.frame);
@@ -113,27 +113,27 @@ impl Router {
     }
 
     /// Returns a held message to its sender.
-    pub(super) fn give_up(&mut self, (frame, was): (&[u8], Direct), why: &Why) {
+    pub(super) fn give_up(&mut self, frame: &[u8], was: Direct, why: &Why) {
         if let Ok((header, _)) = Header::read(frame)
             && header.has(flags::FENCE)
         {
-            self.follow(&header, (was, HoldTurn::Last), Direct::NONE);
+            self.follow(&header, was, HoldTurn::Last, Direct::NONE);
         }
         self.give_back(frame, why);
     }
 
     /// Records the destination of a held message, or that a fence has no destination. Earlier messages of the flow that come back after
     /// this count as overtaken.
-    pub(super) fn follow(&mut self, header: &Header, (was, turn): (Direct, HoldTurn), place: Direct) {
+    pub(super) fn follow(&mut self, header: &Header, was: Direct, turn: HoldTurn, place: Direct) {
         if !self.is_of_this_start(header.from) || header.has(flags::TROUPE) || header.kind == Kind::Signal {
             return;
         }
         if header.has(flags::FENCE) {
-            self.written_off.fence(header, (place, was.is_none()), self.now);
+            self.written_off.fence(header, place, was.is_none(), self.now);
         } else if was.is_none() {
             self.written_off.first_sent_on(header, place, self.now);
         } else if turn == HoldTurn::Bounced {
-            self.written_off.bounced_on(header, (was, place), self.now);
+            self.written_off.bounced_on(header, was, place, self.now);
         } else {
             self.written_off.sent_on(header, place, self.now);
         }
@@ -148,7 +148,7 @@ impl Router {
     /// Returns the held messages of a name that has no holder. `was_start` is set if the controller had been asked to start the actor.
     pub(crate) fn missing(&mut self, name: &str, was_start: bool, why: &Why) {
         for held in self.holds.release_for_missing(name, was_start) {
-            self.give_up((&held.frame, held.was), why);
+            self.give_up(&held.frame, held.was, why);
         }
     }
 
@@ -181,7 +181,7 @@ impl Router {
             let text = format!(
                 "{name}: the actor was not found or started within 10 s. See `odeon names` and the agent's log"
             );
-            self.give_up((&held.frame, held.was), &Why::not_run(Reason::Unreachable, text));
+            self.give_up(&held.frame, held.was, &Why::not_run(Reason::Unreachable, text));
         }
         for name in self.holds.take_postponed() {
             let starts = self.holds.starts(&name);

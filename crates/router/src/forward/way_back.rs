@@ -2,6 +2,7 @@
 
 use super::{FrameOrigin, HoldTurn, Router, members::is_own_fence, mutable, name_of};
 use crate::{
+    asks::AskKey,
     back::{self, BOUNCES_MAX, Why},
     written_off::{message_back, message_of},
 };
@@ -17,12 +18,12 @@ impl Router {
         let extensions = frame::extensions_of(&bytes);
         if is_own_fence(header, &bytes) {
             let Some(troupe) = extensions.troupe() else { return };
-            return self.tell_lost(header.from, troupe, (header.to, header.flow));
+            return self.tell_lost(header.from, troupe, header.to, header.flow);
         }
         let asker = extensions.reply_to();
         self.ask_not_there(&asker.unwrap_or((header.to, header.correlation)), message_back(header));
         if !header.has(flags::FENCE) {
-            self.troupes.came_back(header.from, (header.to, header.flow), header.sequence);
+            self.troupes.came_back(header.from, header.to, header.flow, header.sequence);
         }
         if matches!(origin, FrameOrigin::Peer(_)) && self.written_off.has(header) {
             // The sender was notified when the message was written off. For a forwarded ask only the asker was, so the forwarder still
@@ -36,7 +37,7 @@ impl Router {
             let troupe = frame::extensions_of(&bytes).troupe();
             let reason = frame::extensions_of(&bytes).reason();
             if troupe.is_some() && reason == Some(Reason::Moved) {
-                self.troupes.came_back_from_any((header.to, header.flow), header.sequence);
+                self.troupes.came_back_from_any(header.to, header.flow, header.sequence);
             }
         }
         let Ok(back) = Frame::read(bytes.freeze()) else { return };
@@ -122,7 +123,7 @@ impl Router {
         {
             // Try another member.
             self.troupes.member_gone(troupe, header.to);
-            self.troupes.came_back(header.to, (header.from, header.flow), header.sequence);
+            self.troupes.came_back(header.to, header.from, header.flow, header.sequence);
             let again = message.with_header(Header { flags: back::bounced(header.flags), ..*header });
             return self.pass_to_troupe(FrameOrigin::Agent, troupe, BytesMut::from(&again.bytes()[..]));
         }
@@ -167,12 +168,12 @@ impl Router {
         if header.from.node == self.me.node
             && let Some(troupe) = message.troupe().filter(|_| is_own_fence(header, frame))
         {
-            return self.tell_lost(header.to, troupe, (header.from, header.flow));
+            return self.tell_lost(header.to, troupe, header.from, header.flow);
         }
         if !header.has(flags::FENCE) {
             self.metrics.returned.add(1);
             self.metrics.returned_for.add(why.reason);
-            self.troupes.came_back(header.to, (header.from, header.flow), header.sequence);
+            self.troupes.came_back(header.to, header.from, header.flow, header.sequence);
         }
         if message.header.kind == Kind::Ask && why.reason != Reason::Moved {
             let asker = back::asker(&message);
@@ -189,9 +190,10 @@ impl Router {
         }
     }
 
-    pub(super) fn fail(&mut self, key: (Direct, u64), of: Direct, why: &Why) {
+    pub(super) fn fail(&mut self, key: AskKey, of: Direct, why: &Why) {
         self.forget_ask(&key);
-        let failure = back::failure(key, of, why);
+        let (asker, correlation) = key;
+        let failure = back::failure(asker, correlation, of, why);
         if let Ok((header, _)) = Header::read(&failure) {
             self.answer(&header, failure);
         }

@@ -140,7 +140,7 @@ impl ClientDriver {
         let convention = &self.keeper.convention;
         match action {
             ClientAction::Reply { reply, outcome } => self.reply(reply, outcome),
-            ClientAction::Ask { copy, turn, number, requests } => self.send(copy, (turn, number), requests),
+            ClientAction::Ask { copy, turn, number, requests } => self.send(copy, turn, number, requests),
             ClientAction::Missed { copy, count } => {
                 let convention = convention.clone();
                 let hint = PeerRequest::Replica(ReplicaRequest::Missed(count));
@@ -161,16 +161,16 @@ impl ClientDriver {
         }
     }
 
-    fn send(&self, copy: NodeId, (turn, number): (u64, u64), requests: Vec<StateRequest>) {
+    fn send(&self, copy: NodeId, turn: u64, number: u64, requests: Vec<StateRequest>) {
         let backend = self.keeper.backend.clone();
         let events = self.keeper.asked.clone();
         let is_light = matches!(backend, StateBackend::Replicas(_)) && are_small_saves(&requests);
         if is_light && copy == self.keeper.convention.me() {
-            return self.send_here((turn, number), requests);
+            return self.send_here(turn, number, requests);
         }
-        let party = (copy, self.view.link_peers.get(&copy).copied());
+        let boot = self.view.link_peers.get(&copy).copied();
         let exchange = boxed(async move {
-            let answer = backend.ask(party, number, requests).await.map_err(|error| error.to_string());
+            let answer = backend.ask(copy, boot, number, requests).await.map_err(|error| error.to_string());
             events.push(ClientMessage::Event(ClientEvent::Answered { copy, turn, answer }));
         });
         if is_light {
@@ -181,7 +181,7 @@ impl ClientDriver {
     }
 
     /// Passes a batch directly to this host's replica, instead of through the server for other hosts' requests.
-    fn send_here(&self, (turn, number): (u64, u64), requests: Vec<StateRequest>) {
+    fn send_here(&self, turn: u64, number: u64, requests: Vec<StateRequest>) {
         let copy = self.keeper.convention.me();
         let replica = self.keeper.replica.clone();
         let events = self.keeper.asked.clone();

@@ -39,7 +39,8 @@ impl TableLosses {
     pub(super) async fn check(&self, keeper: &StateKeeper) -> Result<(), Refusal> {
         let suspects = self.pages.lock().clone();
         for (key, (pointer, _)) in suspects {
-            match table_that_lacks(keeper, &key, pointer).await? {
+            let (owner, id) = &key;
+            match table_that_lacks(keeper, owner, *id, pointer).await? {
                 Some(name) => self.pages.lock().insert(key, (pointer, Some(name))),
                 None => self.pages.lock().remove(&key),
             };
@@ -51,17 +52,18 @@ impl TableLosses {
 /// Returns the name of the table if its latest tree still needs the page, and the page still cannot be read.
 async fn table_that_lacks(
     keeper: &StateKeeper,
-    (owner, id): &(Arc<str>, TableId),
+    owner: &Arc<str>,
+    id: TableId,
     pointer: PagePointer,
 ) -> Result<Option<String>, Refusal> {
     let Some(save) = keeper.read(owner.clone()).await? else { return Ok(None) };
     let Some((pages, state)) = keeper.pages_of(&save) else { return Ok(None) };
-    let table = StoredTable::all(state).into_iter().flatten().find(|table| table.root.id() == Some(*id));
+    let table = StoredTable::all(state).into_iter().flatten().find(|table| table.root.id() == Some(id));
     let Some((tree, name)) = table.and_then(|table| Some((table.root.tree?, table.current_name))) else {
         return Ok(None);
     };
     let is_lost =
-        pages.read(*id, &[pointer]).await?.iter().any(Result::is_err) && points_to(&pages, &tree, &pointer).await?;
+        pages.read(id, &[pointer]).await?.iter().any(Result::is_err) && points_to(&pages, &tree, &pointer).await?;
     Ok(is_lost.then_some(name))
 }
 

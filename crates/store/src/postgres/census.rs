@@ -62,7 +62,7 @@ async fn scan(database: &Database) -> Outcome<BTreeMap<Arc<str>, KeptStates>> {
         }
         if has_tombstones {
             let turn = database.turn().await?;
-            let outcome = purge(database, &turn.session, (&first, &after)).await;
+            let outcome = purge(database, &turn.session, &first, &after).await;
             turn.finish(outcome)?;
         }
         if scanned < ROWS_PER_STEP {
@@ -79,7 +79,7 @@ async fn step(database: &Database, session: &Session, after: &str) -> Outcome<Ve
     session.read_and_end(STEP, &[(&after, Type::TEXT), (&ROWS_PER_STEP, Type::INT8)]).await
 }
 
-async fn purge(database: &Database, session: &Session, (after, last): (&str, &str)) -> Outcome<Vec<Row>> {
+async fn purge(database: &Database, session: &Session, after: &str, last: &str) -> Outcome<Vec<Row>> {
     database.begin_unregistered(session, Isolation::ReadCommitted).await?;
     session.write_and_commit(PURGE, &[(&after, Type::TEXT), (&last, Type::TEXT)]).await
 }

@@ -120,7 +120,8 @@ impl Connector {
         let (mut login, tls) = run_blocking(read_files).await.ok_or_else(stopping)?;
         login.ssl_mode(encryption);
         let (Some(tls), Address::Tcp(address)) = (tls, address) else {
-            return Ok(Session::start(login.connect_raw(socket, NoTls).await?, self.commit_lock));
+            let (client, connection) = login.connect_raw(socket, NoTls).await?;
+            return Ok(Session::start(client, connection, self.commit_lock));
         };
         if settings.tls.is_direct {
             login.ssl_negotiation(SslNegotiation::Direct);
@@ -130,7 +131,8 @@ impl Connector {
         let name = if is_sendable { server.host.clone() } else { address.ip().to_string() };
         let mut tls = MakeRustlsConnect::new(tls.map_err(|error| PostgresFault::tls(error.to_string()))?);
         let Ok(tls) = MakeTlsConnect::<Socket>::make_tls_connect(&mut tls, &name);
-        Ok(Session::start(login.connect_raw(socket, tls).await?, self.commit_lock))
+        let (client, connection) = login.connect_raw(socket, tls).await?;
+        Ok(Session::start(client, connection, self.commit_lock))
     }
 }
 

@@ -54,7 +54,7 @@ impl Drop for Session {
 }
 
 impl Session {
-    pub(super) fn start<S, T>((client, mut connection): (Client, Connection<S, T>), commit_lock: i64) -> Self
+    pub(super) fn start<S, T>(client: Client, mut connection: Connection<S, T>, commit_lock: i64) -> Self
     where
         S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
         T: AsyncRead + AsyncWrite + Unpin + Send + 'static,

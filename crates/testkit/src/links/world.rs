@@ -303,7 +303,7 @@ impl LinksWorld {
             let blocks = worker.blocks;
             self.note_counts((node, boot), id, &worker);
             worker.process.end();
-            self.host(node).agent.say_lost((node, boot), &blocks);
+            self.host(node).agent.say_lost(node, boot, &blocks);
             self.free_names(node, &blocks);
             for other in self.nodes().into_iter().filter(|other| *other != node) {
                 let soon = self.soon();

@@ -267,7 +267,7 @@ impl Endpoint {
         node: NodeId,
         kind: ConnectionPurpose,
     ) -> Result<Connection, DialError> {
-        self.dial_as(address, node, (kind, false)).await
+        self.dial_as(address, node, kind, false).await
     }
 
     /// Dials a control connection that costs almost nothing while it is unused. It notices a lost peer only when it is used.
@@ -275,19 +275,20 @@ impl Endpoint {
     /// # Errors
     /// See [`DialError`].
     pub async fn dial_quiet(&self, address: SocketAddr, node: NodeId) -> Result<Connection, DialError> {
-        self.dial_as(address, node, (ConnectionPurpose::Control, true)).await
+        self.dial_as(address, node, ConnectionPurpose::Control, true).await
     }
 
     async fn dial_as(
         &self,
         address: SocketAddr,
         node: NodeId,
-        (kind, is_quiet): DialKind,
+        kind: ConnectionPurpose,
+        is_quiet: bool,
     ) -> Result<Connection, DialError> {
         let (within, outcome) = match &self.inner {
             EndpointInner::Quic(endpoint, shared) => {
                 let within = shared.settings.dial_within;
-                (within, timeout(within, connect(endpoint, shared, address, node, (kind, is_quiet))).await)
+                (within, timeout(within, connect(endpoint, shared, address, node, kind, is_quiet)).await)
             }
             #[cfg(feature = "simulation")]
             EndpointInner::Simulated(port) => {
@@ -316,7 +317,7 @@ impl Endpoint {
         };
         let stranger = quinn::Endpoint::client((endpoint.local_addr()?.ip(), 0).into())?;
         let reached =
-            timeout(within, handshake(&stranger, shared, (address, node), (ConnectionPurpose::Control, false))).await;
+            timeout(within, handshake(&stranger, shared, address, node, ConnectionPurpose::Control, false)).await;
         let reached = reached.unwrap_or_else(|_| Err(unanswered(address, within)));
         Ok(reached.map(|connection| connection.close(CloseCode::Done.into(), b"reachability check only")))
     }
@@ -341,18 +342,16 @@ fn unanswered(address: SocketAddr, within: Duration) -> DialError {
     DialError::Unreachable { address, why: format!("no reply within {within:?}") }
 }
 
-/// The purpose of a connection, and whether it is quiet.
-type DialKind = (ConnectionPurpose, bool);
-
 async fn connect(
     endpoint: &quinn::Endpoint,
     shared: &EndpointState,
     address: SocketAddr,
     node: NodeId,
-    (kind, is_quiet): DialKind,
+    kind: ConnectionPurpose,
+    is_quiet: bool,
 ) -> Result<Connection, DialError> {
     let own = shared.settings.greeting();
-    let connection = handshake(endpoint, shared, (address, node), (kind, is_quiet)).await?;
+    let connection = handshake(endpoint, shared, address, node, kind, is_quiet).await?;
     let greeting = match greeting::greet(&connection, &own).await {
         Ok(greeting) => greeting,
         // A refusal closes the connection, and only the close reason explains it.
@@ -393,8 +392,10 @@ fn unproven(recovery: u64) -> String {
 async fn handshake(
     endpoint: &quinn::Endpoint,
     shared: &EndpointState,
-    (address, node): (SocketAddr, NodeId),
-    (kind, is_quiet): DialKind,
+    address: SocketAddr,
+    node: NodeId,
+    kind: ConnectionPurpose,
+    is_quiet: bool,
 ) -> Result<quinn::Connection, DialError> {
     let local = |why: &dyn std::fmt::Display| DialError::Local { address, why: why.to_string() };
     let EndpointState { identity, settings, .. } = shared;

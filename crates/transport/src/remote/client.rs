@@ -123,7 +123,8 @@ impl RemoteCluster {
         let open = self.connections.subscribe();
         let (ours, theirs) = Socket::memory();
         drop(connected.send(Ok(theirs)));
-        relay(connection, stream, ours).await;
+        let (send, receive) = stream;
+        relay(connection, send, receive, ours).await;
         drop(open);
         endpoint.wait_idle().await;
     }

@@ -73,7 +73,7 @@ fn binding(connection: &Connection) -> io::Result<[u8; 32]> {
 }
 
 /// Copies the bytes in both directions until either side closes the link.
-async fn relay(connection: Connection, (mut send, mut receive): (SendStream, RecvStream), socket: Socket) {
+async fn relay(connection: Connection, mut send: SendStream, mut receive: RecvStream, socket: Socket) {
     let Ok((mut reader, mut writer)) = socket.split() else { return };
     // Both ends of the link notice a failure by themselves, so the errors are not reported here.
     let outgoing = async move {

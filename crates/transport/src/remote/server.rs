@@ -54,7 +54,7 @@ async fn run_protocol(connection: Connection, handler: Option<Arc<dyn AdmitClien
     match admitted {
         Ok(AdmittedClient { socket, .. }) => {
             connection.set_receive_window(RECEIVE_WINDOW);
-            tokio::spawn(boxed(relay(connection, (send, receive), socket)));
+            tokio::spawn(boxed(relay(connection, send, receive, socket)));
         }
         Err(refusal) => {
             tracing::warn!(%from, %token, why = refusal.text, "refused a remote client");

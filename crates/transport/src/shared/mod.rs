@@ -53,12 +53,12 @@ impl SharedMemory {
     /// # Errors
     /// Fails if the descriptor is not the memory of a [`MemoryOffer`], or cannot be mapped.
     pub fn accept(offered: &OwnedFd) -> io::Result<(Self, OwnedFd)> {
-        let rings = ring::map(offered, false)?;
+        let (incoming, outgoing) = ring::map(offered, false)?;
         let (room_bell, theirs) = UnixStream::pair()?;
-        Ok((Self::new(rings, room_bell), theirs.into()))
+        Ok((Self::new(incoming, outgoing, room_bell), theirs.into()))
     }
 
-    fn new((incoming, outgoing): (RingReader, RingWriter), room_bell: UnixStream) -> Self {
+    fn new(incoming: RingReader, outgoing: RingWriter, room_bell: UnixStream) -> Self {
         Self { incoming: Arc::new(incoming), outgoing, room_bell: Arc::new(room_bell) }
     }
 }
@@ -68,7 +68,8 @@ impl SharedMemory {
 #[derive(Debug)]
 pub struct MemoryOffer {
     file: OwnedFd,
-    rings: (RingReader, RingWriter),
+    incoming: RingReader,
+    outgoing: RingWriter,
 }
 
 impl MemoryOffer {
@@ -78,13 +79,14 @@ impl MemoryOffer {
     /// Fails if the operating system cannot provide sealed memory, which is always the case on macOS.
     pub fn new() -> io::Result<Self> {
         let file = ring::create()?;
-        Ok(Self { rings: ring::map(&file, true)?, file })
+        let (incoming, outgoing) = ring::map(&file, true)?;
+        Ok(Self { file, incoming, outgoing })
     }
 
     /// Completes the offer after the agent has accepted it and sent `room_bell`.
     #[must_use]
     pub fn taken(self, room_bell: OwnedFd) -> SharedMemory {
-        SharedMemory::new(self.rings, room_bell.into())
+        SharedMemory::new(self.incoming, self.outgoing, room_bell.into())
     }
 }
 

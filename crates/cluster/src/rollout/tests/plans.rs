@@ -330,7 +330,7 @@ fn removing_a_message_is_refused_while_a_state_holds_it() {
         StoredMessage { name: "m1".into(), type_id: 1, value: StoredValue { fingerprint: 1, bytes: vec![].into() } };
     let mut reminding = WorkflowRecord::default();
     let mut delivering = WorkflowRecord::default();
-    crate::workflow::reminders::set(&mut reminding, "r".into(), message.clone(), (1, 0), false);
+    crate::workflow::reminders::set(&mut reminding, "r".into(), message.clone(), 1, 0, false);
     let mut task = StoredTask::new(TaskId(1), StoredMessage { type_id: 9, ..message.clone() }, 0);
     task.outcome = Some(TaskOutcome::Returned(SentMessage { message: message.clone(), shape: vec![].into() }));
     let with_result = WorkflowRecord { tasks: [("k".into(), task)].into(), ..WorkflowRecord::default() };

@@ -44,7 +44,7 @@ fn waiting(to: Option<&str>) -> (&'static str, Vec<u8>) {
         let delivery = Delivery::new(Address::named(to, true), true, message, 0);
         record.outbox.insert(DeliveryId { epoch: 1, number: 1 }, delivery);
     } else {
-        reminders::set(&mut record, "r".into(), message, (1, 0), false);
+        reminders::set(&mut record, "r".into(), message, 1, 0, false);
     }
     let mut state = saved(shape(if to.is_some() { "b" } else { "a" }), &[vec![0]]);
     record.append_to(&mut state);

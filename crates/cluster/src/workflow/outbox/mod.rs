@@ -162,7 +162,7 @@ impl Outbox {
                 in_flight += 1;
                 let shape = record.shapes.get(&message.value.fingerprint).cloned().unwrap_or_default();
                 let message = SentMessage { message: message.clone(), shape };
-                let request = request(progress, (sender.clone(), *id, lane.previous), message, fill);
+                let request = request(progress, sender.clone(), *id, lane.previous, message, fill);
                 attempts.push(Attempt { to: delivery.to.clone(), ids: vec![*id], request });
             }
             match progress.stage {
@@ -205,7 +205,8 @@ impl Outbox {
         record: &mut WorkflowRecord,
         ids: &[DeliveryId],
         outcome: &Result<WorkflowReply, Failure>,
-        (version, now): (u64, Time),
+        version: u64,
+        now: Time,
     ) {
         for id in ids {
             let (Some(delivery), Some(progress)) = (record.outbox.get_mut(id), self.progress.get_mut(id)) else {
@@ -268,7 +269,9 @@ impl Outbox {
 /// Builds the next attempt of a delivery. `fill` is set if the sender is blocked.
 fn request(
     progress: &mut Progress,
-    (sender, id, previous): (Arc<str>, DeliveryId, Option<DeliveryId>),
+    sender: Arc<str>,
+    id: DeliveryId,
+    previous: Option<DeliveryId>,
     message: SentMessage,
     fill: Option<usize>,
 ) -> WorkflowRequest {

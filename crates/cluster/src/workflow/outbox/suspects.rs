@@ -47,7 +47,7 @@ impl Outbox {
     /// Counts the attempts of the late suspects that are due, as part of `version`. Returns whether the record has changed.
     ///
     /// Call it before each [`Self::poll`]. `time` is the time of day.
-    pub fn announce(&mut self, record: &mut WorkflowRecord, version: u64, (now, time): (Time, UnixMillis)) -> bool {
+    pub fn announce(&mut self, record: &mut WorkflowRecord, version: u64, now: Time, time: UnixMillis) -> bool {
         if self.progress.values().all(|progress| progress.suspicion == Suspicion::None) {
             return false;
         }

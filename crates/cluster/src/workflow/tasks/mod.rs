@@ -150,7 +150,8 @@ impl Tasks {
         record: &mut WorkflowRecord,
         key: Arc<str>,
         result: AttemptResult,
-        (limit, now): (u32, UnixMillis),
+        limit: u32,
+        now: UnixMillis,
     ) {
         let Some(task) = record.tasks.get_mut(&key) else { return };
         task.worker_crashes = 0;

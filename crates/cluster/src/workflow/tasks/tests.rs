@@ -19,7 +19,7 @@ fn attempt((tasks, record): &mut (Tasks, WorkflowRecord), result: AttemptResult,
     let now = next_retry(record).unwrap_or(0);
     tasks.activate_due(record, now, 1);
     let key = tasks.next_attempt(record, 1).unwrap();
-    tasks.attempted(record, key, result, (limit, now));
+    tasks.attempted(record, key, result, limit, now);
     next_retry(record).map(|retry| (retry - now) / 1000)
 }
 

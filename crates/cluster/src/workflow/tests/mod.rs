@@ -104,12 +104,12 @@ impl Sender {
 
     fn poll(&mut self) -> Vec<Attempt> {
         self.outbox.refill(&mut self.record, self.version + 1, 0);
-        self.outbox.announce(&mut self.record, self.version + 1, (self.now, self.now.as_nanos() / 1_000_000));
+        self.outbox.announce(&mut self.record, self.version + 1, self.now, self.now.as_nanos() / 1_000_000);
         self.outbox.poll(&self.record, &"s".into(), self.committed, self.now)
     }
 
     fn answer(&mut self, attempt: &Attempt, outcome: &Result<WorkflowReply, Failure>) {
-        self.outbox.answered(&mut self.record, &attempt.ids, outcome, (self.version + 1, self.now));
+        self.outbox.answered(&mut self.record, &attempt.ids, outcome, self.version + 1, self.now);
     }
 }
 

@@ -286,7 +286,8 @@ impl PeerConnections {
     /// Like [`Self::call`], but uses the data link to this incarnation if it can. See [`super::link_calls`].
     pub(crate) async fn call_over_link(
         &self,
-        (node, boot): (NodeId, Boot),
+        node: NodeId,
+        boot: Boot,
         request: PeerRequest,
         within: Duration,
     ) -> Result<PeerReply, CallError> {

@@ -46,7 +46,7 @@ pub(in crate::controller) struct Messages {
 
 impl Messages {
     /// Adds the counts of a process that has exited.
-    pub(super) fn end(&mut self, process: WorkerId, (name, pid): (&str, u32), reported_counts: ReportedCounts) {
+    pub(super) fn end(&mut self, process: WorkerId, name: &str, pid: u32, reported_counts: ReportedCounts) {
         self.processes += 1;
         if reported_counts.counts == Counts::default() {
             return;
@@ -159,8 +159,8 @@ mod tests {
         let counts = Counts { accepted: 9, settled: 3, returned, outstanding: 4, ..Counts::default() };
         for number in 0..20 {
             let reported_counts = ReportedCounts { counts: counts.clone(), unbalanced: false };
-            messages.end(WorkerId(number), ("w", 100 + number), reported_counts);
-            messages.end(WorkerId(100 + number), ("silent", 1), ReportedCounts::default());
+            messages.end(WorkerId(number), "w", 100 + number, reported_counts);
+            messages.end(WorkerId(100 + number), "silent", 1, ReportedCounts::default());
         }
         assert_eq!((messages.processes, messages.last.len()), (40, ENDED_NAMED));
         assert_eq!((messages.ended.accepted, messages.ended.check()), (180, Ok(())));

@@ -25,7 +25,7 @@ impl Controller {
             if let Some(why) = why {
                 warn!(%process, name = client.name, "client closed: {why}");
             }
-            self.processes.messages.end(process, (&client.name, client.pid), client.reported_counts);
+            self.processes.messages.end(process, &client.name, client.pid, client.reported_counts);
             return self.processes.count_processes(&self.parts.metrics);
         }
         let Some(worker) = self.processes.workers.get_mut(&process) else { return };
@@ -85,7 +85,7 @@ impl Controller {
         let Some(worker) = self.processes.workers.remove(&process) else { return };
         self.inspector.report_lost_changes(&worker.unsaved);
         self.processes.gate.release(process);
-        self.processes.messages.end(process, (&worker.name, worker.pid), worker.reported_counts);
+        self.processes.messages.end(process, &worker.name, worker.pid, worker.reported_counts);
         self.processes.types.remove(process);
         self.processes.count_processes(&self.parts.metrics);
         self.parts.metrics.activity.lock().forget_worker(process);

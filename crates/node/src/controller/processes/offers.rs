@@ -26,7 +26,7 @@ impl ProcessTable {
             let mut types = worker.types.clone();
             types.retain(|info| self.gate.admission(id, &info.name) == Admission::Open);
             self.types.remove(id);
-            self.types.add((id, build), &types);
+            self.types.add(id, build, &types);
         }
         self.warn_of_outdated();
         true

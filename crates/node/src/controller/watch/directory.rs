@@ -198,7 +198,7 @@ impl Controller {
     fn host_dead(&mut self, node: NodeId, boot: Boot) {
         let text = format!("host {} is lost", self.parts.convention.host_name(node));
         self.parts.router.host_dead(node, boot, &Why { reason: Reason::HostLost, text, may_have_run: true });
-        self.parts.convention.renew_links((node, boot));
+        self.parts.convention.renew_links(node, boot);
         let lost = |place: Direct| place.node == node && place.boot <= boot;
         self.members_lost(&lost);
         self.orphaned(&lost);

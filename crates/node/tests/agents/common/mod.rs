@@ -214,20 +214,20 @@ impl Process {
 
     /// Returns the agent's response to a worker of another protocol version.
     pub async fn of_version(agent: &Agent, protocol: u8) -> String {
-        match Self::greet(agent, protocol, (Role::Worker, Vec::new())).await.0 {
+        match Self::greet(agent, protocol, Role::Worker, Vec::new()).await.0 {
             FromAgent::Refused { text } => text,
             other => panic!("{other:?}"),
         }
     }
 
     async fn join(agent: &Agent, role: Role, types: Vec<TypeInfo>) -> Self {
-        match Self::greet(agent, PROTOCOL_VERSION, (role, types)).await {
+        match Self::greet(agent, PROTOCOL_VERSION, role, types).await {
             (FromAgent::Welcome(welcome), socket) => Self::run(welcome, socket),
             (other, _) => panic!("{other:?}"),
         }
     }
 
-    async fn greet(agent: &Agent, protocol: u8, (role, types): (Role, Vec<TypeInfo>)) -> (FromAgent, Socket) {
+    async fn greet(agent: &Agent, protocol: u8, role: Role, types: Vec<TypeInfo>) -> (FromAgent, Socket) {
         let mut socket = agent.connect();
         socket.send_first(control(&ToAgent::Hello(hello(protocol, role, types))).bytes(), &[]).await.unwrap();
         let (bytes, _) = socket.receive_first().await.unwrap();
@@ -236,7 +236,7 @@ impl Process {
 
     /// Performs the handshake of a process, and returns its socket without starting any task.
     pub async fn raw(agent: &Agent, role: Role, types: Vec<TypeInfo>) -> (Welcome, Socket) {
-        match Self::greet(agent, PROTOCOL_VERSION, (role, types)).await {
+        match Self::greet(agent, PROTOCOL_VERSION, role, types).await {
             (FromAgent::Welcome(welcome), socket) => (welcome, socket),
             (other, _) => panic!("{other:?}"),
         }

@@ -286,7 +286,7 @@ impl LinksWorld {
         let host = self.host(node);
         if host.up {
             let boot = host.boot;
-            host.agent.stop((node, boot), place);
+            host.agent.stop(node, boot, place);
         }
     }
 

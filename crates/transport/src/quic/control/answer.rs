@@ -28,7 +28,7 @@ pub(super) async fn answer_all(connection: quinn::Connection, peer: Peer, serve:
         let serve = serve.clone();
         let room = room.clone();
         tokio::spawn(boxed(async move {
-            let outcome = answer(&peer, &*serve, (send, receive), &room).await;
+            let outcome = answer(&peer, &*serve, send, receive, &room).await;
             if let Err(why) = outcome {
                 if matches!(why.kind(), io::ErrorKind::InvalidData) {
                     connection.close(CloseCode::Garbage.into(), why.to_string().as_bytes());
@@ -42,7 +42,8 @@ pub(super) async fn answer_all(connection: quinn::Connection, peer: Peer, serve:
 async fn answer(
     peer: &Peer,
     serve: &dyn ServePeer,
-    (mut send, mut receive): (quinn::SendStream, quinn::RecvStream),
+    mut send: quinn::SendStream,
+    mut receive: quinn::RecvStream,
     room: &RequestPermits,
 ) -> io::Result<()> {
     let garbage = |text: String| Err(io::Error::new(io::ErrorKind::InvalidData, text));

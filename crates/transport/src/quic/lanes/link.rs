@@ -152,7 +152,7 @@ async fn carry(
     let inner = match connection.inner() {
         ConnectionInner::Quic(inner) => inner.clone(),
         #[cfg(feature = "simulation")]
-        ConnectionInner::Simulated(end) => return super::simulation::carry(shared, &end.0, (kind, generation)).await,
+        ConnectionInner::Simulated(end) => return super::simulation::carry(shared, &end.0, kind, generation).await,
     };
     let mut acks_out = inner.open_uni().await?;
     // Acknowledgements have priority, so that busy lanes do not delay them.
@@ -267,12 +267,14 @@ async fn open_lane(
     if opened.swap(true, Ordering::AcqRel) {
         return Err(garbage(format!("lane {lane} was opened twice")));
     }
-    read_lane(state, (session, lane, first), stream).await
+    read_lane(state, session, lane, first, stream).await
 }
 
 async fn read_lane(
     state: ConnectionState,
-    (session, lane, mut next): (u64, usize, u64),
+    session: u64,
+    lane: usize,
+    mut next: u64,
     mut stream: quinn::RecvStream,
 ) -> io::Result<()> {
     let ConnectionState { shared, kind, .. } = &state;
@@ -310,7 +312,7 @@ async fn read_lane(
         };
         if !frames.is_empty() {
             let count = frames.len() as u64;
-            shared.take((session, lane, next), frames);
+            shared.take(session, lane, next, frames);
             next = next.saturating_add(count);
             if gate.is_none() {
                 acks.received(bytes, ACK_AFTER_BYTES);
@@ -324,7 +326,7 @@ async fn read_lane(
 
 impl LanesInner {
     /// Delivers frames. It holds the lane's lock, because a reader of an older connection may still be running.
-    pub(super) fn take(&self, (session, lane, first): (u64, usize, u64), frames: Vec<BytesMut>) {
+    pub(super) fn take(&self, session: u64, lane: usize, first: u64, frames: Vec<BytesMut>) {
         let mut inbound = self.inbound[lane].lock();
         let fresh = inbound.fresh(session, first, frames);
         if !fresh.is_empty() {

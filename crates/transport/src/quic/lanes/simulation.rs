@@ -73,7 +73,7 @@ impl SimulatedLanes<'_> {
     pub fn receive(&self, peer: LanesGreeting, lane: usize, first: u64, batch: &Bytes) -> io::Result<u64> {
         let frames = cut(batch)?;
         let next = first + frames.len() as u64;
-        self.0.shared.take((peer.0.session(), lane, first), frames);
+        self.0.shared.take(peer.0.session(), lane, first, frames);
         Ok(next)
     }
 
@@ -109,7 +109,8 @@ fn cut(batch: &[u8]) -> io::Result<Vec<BytesMut>> {
 pub(super) async fn carry(
     shared: &Arc<LanesInner>,
     end: &ConnectionEnd,
-    (kind, generation): (ConnectionPurpose, u64),
+    kind: ConnectionPurpose,
+    generation: u64,
 ) -> io::Result<()> {
     end.carry(ACK_STREAM, resume(shared, lanes_of(kind).start).write());
     let late = |_| garbage("the peer did not send its resume position");
@@ -127,7 +128,7 @@ pub(super) async fn carry(
             acknowledge.get_or_insert_with(|| Instant::now() + ACK_AFTER);
             let mut piece = &piece[..];
             let first = piece.get_u64_le();
-            shared.take((peer.session(), lane, first), cut(piece)?);
+            shared.take(peer.session(), lane, first, cut(piece)?);
             Ok(())
         }
     };

@@ -83,7 +83,7 @@ impl WorkflowState {
                     let is_starting = !saves.workflow.has(STARTED);
                     match cron {
                         Some(cron) => reminders::set_cron(&mut self.record, key.clone(), message, due, cron),
-                        None => reminders::set(&mut self.record, key.clone(), message, (due, period), is_starting),
+                        None => reminders::set(&mut self.record, key.clone(), message, due, period, is_starting),
                     }
                     if self.record.reminders.get(&key) != earlier.as_ref() {
                         self.new_reminders.add(key, version);

@@ -138,7 +138,7 @@ impl Workflow<'_> {
         let now = self.monotonic();
         let next_version = self.saves.versions().0 + 1;
         let state = &mut *self.state;
-        if state.outbox.announce(&mut state.record, next_version, (now, self.head.system.clock.now())) {
+        if state.outbox.announce(&mut state.record, next_version, now, self.head.system.clock.now()) {
             self.note_housekeeping(true);
         }
         let state = &mut *self.state;
@@ -172,7 +172,7 @@ impl Workflow<'_> {
             let version = self.note_housekeeping(is_urgent);
             let now = self.monotonic();
             let state = &mut *self.state;
-            state.outbox.answered(&mut state.record, &ids, &outcome, (version, now));
+            state.outbox.answered(&mut state.record, &ids, &outcome, version, now);
             self.log_if_stuck(&ids);
             has_answers = true;
         }

@@ -223,7 +223,7 @@ impl Workflow<'_> {
         let has_message = matches!(result, Ok(Some(_)));
         let state = &mut *self.state;
         state.task_places.remove(&key);
-        state.tasks.attempted(&mut state.record, key.clone(), result, (limit, self.head.system.clock.now()));
+        state.tasks.attempted(&mut state.record, key.clone(), result, limit, self.head.system.clock.now());
         if !has_message {
             self.note_housekeeping(true);
             self.report_task_error(&key);
