@@ -28,8 +28,7 @@ class Announcement:
     """Its `Convention Address.IPv4`, in the order of preference."""
     invited: frozenset[Location] = frozenset()
     """The systems that it has preregistered."""
-    phase: int = Phase.RUNNING.value
-    """It is a plain number, because the admins of earlier releases cannot unpickle a `Phase`."""
+    phase: Phase = Phase.RUNNING
     scope: str = ""
     """The prefix of its convention's names in the name directory, if it shares names."""
     holder_types: tuple[str, ...] = ()

@@ -25,14 +25,14 @@ class Shutdown:
         self._pool, self._roles, self._discovery, self._holders = pool, roles, discovery, holders
 
     async def run(self, drains: bool) -> None:
-        self._discovery.announce(phase=Phase.DRAINING.value)
+        self._discovery.announce(phase=Phase.DRAINING)
         drained = self._link.loop.time() + DRAIN_TIMEOUT
         if drains and not self._holders.are_paused:
             await self._drain()
-        self._discovery.announce(phase=Phase.SAVING.value)
+        self._discovery.announce(phase=Phase.SAVING)
         await self._await_others(drained - self._link.loop.time(), Phase.DRAINING)
         await self._holders.close()
-        self._discovery.announce(phase=Phase.ENDING.value)
+        self._discovery.announce(phase=Phase.ENDING)
         others = self._await_others(SHUTDOWN_TIMEOUT, Phase.DRAINING, Phase.SAVING)
         await asyncio.gather(self._stop_actors(drains), others)
         await self._stop_workers()

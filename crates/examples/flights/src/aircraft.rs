@@ -43,7 +43,7 @@ struct AircraftLog {
     heard: Vec<Duration>,
 }
 
-/// The state of earlier releases.
+/// A stored state without tables, which is converted when it loads.
 #[data]
 struct ListLog {
     flights: Vec<Flight>,

@@ -88,7 +88,7 @@ pub(crate) struct Fleet {
     waiting: Vec<(u64, ReplyTo<()>)>,
 }
 
-/// The state of earlier releases.
+/// A stored state without tables, which is converted when it loads.
 #[data]
 struct MapFleet {
     aircraft: BTreeMap<String, AircraftSummary>,

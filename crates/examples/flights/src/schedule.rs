@@ -54,7 +54,7 @@ pub(crate) struct Schedule {
     latest: Table<Identity, Event>,
 }
 
-/// The state of earlier releases.
+/// A stored state without tables, which is converted when it loads.
 #[data]
 struct ListSchedule {
     latest: Vec<Event>,
