@@ -299,13 +299,19 @@ fn every_relative_link_has_a_target() {
             let (file, fragment) = link.split_once('#').unwrap_or((&link, ""));
             let target = if file.is_empty() { root().join(&page) } else { root().join(&page).with_file_name(file) };
             let needs_anchor = !fragment.is_empty() && target.extension().is_some_and(|extension| extension == "md");
-            if !target.exists() || needs_anchor && !anchors(&read(&target)).contains(fragment) {
+            // The book has only the folder `docs`.
+            let leaves_book = page.parent() == Some(Path::new("docs")) && file.starts_with("../");
+            if leaves_book || !target.exists() || needs_anchor && !anchors(&read(&target)).contains(fragment) {
                 broken.push(format!("{}: {link}", page.display()));
             }
         }
     }
     assert!(count >= 150, "found only {count} links");
-    assert!(broken.is_empty(), "these links point to a missing file or anchor:\n{}", broken.join("\n"));
+    assert!(
+        broken.is_empty(),
+        "these links point to a missing file or anchor, or out of the book:\n{}",
+        broken.join("\n")
+    );
 }
 
 #[test]
