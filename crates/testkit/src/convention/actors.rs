@@ -268,6 +268,7 @@ impl Child {
     }
 }
 
-fn random(below: u64) -> u64 {
+/// Returns a random number that is determined by the seed.
+pub(super) fn random(below: u64) -> u64 {
     simulated::random().unwrap_or_default() % below
 }

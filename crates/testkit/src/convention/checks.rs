@@ -25,6 +25,7 @@
 //! | `agreement` | all hosts hold their leases and have the same view |
 //! | `relays` | every accepted delivery finishes |
 //! | `journals` | every delivery and reminder has taken effect once, and in order |
+//! | `traffic` | replies are whole, and messages are reported as lost only if something was lost |
 //! | `running` | every name has a running actor |
 
 pub mod agents;
@@ -43,6 +44,7 @@ mod order;
 mod relays;
 mod running;
 mod saved;
+mod traffic;
 pub mod workers;
 
 pub(super) use agreement::disagreement;
@@ -56,6 +58,7 @@ use super::{
     observers::LiveEvent,
     savers::SaverEvent,
     stage::{StageEvent, StageTurn},
+    traffic::TrafficEvent,
 };
 use bearers::Holders;
 use children::ChildrenCheck;
@@ -100,6 +103,7 @@ pub(super) struct Checks {
     pub(super) saved: saved::SavedCheck,
     pub(super) journals: journals::JournalsCheck,
     pub(super) relays: relays::RelaysCheck,
+    pub(super) traffic: traffic::TrafficCheck,
     pub(super) granted: u64,
     pub(super) leases_lost: u64,
     pub(super) boots_over: u64,
@@ -159,6 +163,13 @@ impl Checks {
                     _ => {}
                 }
                 self.live.saw(event, process)?;
+            }
+            StageEvent::Traffic(event) => {
+                if let TrafficEvent::Receives { id, by, key, .. } = *event {
+                    self.ledger.handled(id)?;
+                    self.order.handled(id, (key, by))?;
+                }
+                self.traffic.saw(event, process)?;
             }
             StageEvent::Takes(id) => self.ledger.handled(*id)?,
             StageEvent::Answers { id, holding } => {

@@ -40,9 +40,14 @@ pub enum ConventionFault {
     Late,
     /// A machine loses its disk, and rejoins as a new host.
     LostDisk,
+    /// One host's packets to another host are dropped.
+    OneWaySplit,
+    /// Every batch of frames to a host arrives twice. It stands in for a reconnection over QUIC, after which a partly received batch
+    /// is sent again. Simulated connections only deliver whole batches.
+    Repeat,
 }
 
-/// All faults.
+/// The faults that are injected at random times. The others belong to the message scenario.
 pub static FAULTS: [ConventionFault; 17] = [
     ConventionFault::Cut,
     ConventionFault::Deaf,
@@ -88,7 +93,14 @@ impl ConventionFault {
     pub(super) const fn is_outage(self) -> bool {
         !matches!(
             self,
-            Self::Lossy | Self::SlowDisk | Self::FullDisk | Self::Split | Self::FreezeWorkers | Self::KillWorker
+            Self::Lossy
+                | Self::SlowDisk
+                | Self::FullDisk
+                | Self::Split
+                | Self::OneWaySplit
+                | Self::Repeat
+                | Self::FreezeWorkers
+                | Self::KillWorker
         )
     }
 

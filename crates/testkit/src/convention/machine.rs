@@ -2,7 +2,7 @@
 
 use super::{
     actors::Attempt,
-    programs::{self, Programs, WorkerProgram},
+    programs::{self, Programs, WorkerProgram, Workload},
     stage::{self, StageEvent},
 };
 use crate::balance::{self, Life};
@@ -57,8 +57,7 @@ pub(super) struct SimulatedHost {
     /// An operator is taking it out of the convention.
     pub(super) is_leaving: bool,
     pub(super) programs: Programs,
-    /// Whether its durable actors come from a deployment.
-    pub(super) deploys: bool,
+    pub(super) workload: Workload,
     data: PathBuf,
     /// The number of times that it has lost its disk. It gets a new key each time.
     wiped: u64,
@@ -117,7 +116,7 @@ impl SimulatedHost {
             is_spare: false,
             is_leaving: false,
             programs: Programs::default(),
-            deploys: false,
+            workload: Workload::Standard,
             data,
             wiped: 0,
             monotonic: Time::ZERO + Duration::from_secs(1000 * number),
@@ -188,7 +187,7 @@ impl SimulatedHost {
         };
         let origin = (runtime.block_on(async { Instant::now() }), self.monotonic);
         self.use_running_clocks(origin);
-        let spawn = programs::spawn(&self.programs, self.deploys);
+        let spawn = programs::spawn(&self.programs, self.workload);
         let agent = Arc::new(runtime.block_on(Agent::start_simulated(config, simulated, spawn))?);
         self.mark_log();
         let handle = agent.convention().clone();
@@ -270,14 +269,16 @@ impl SimulatedHost {
         self.use_fixed_clocks();
         let _runtime = process.runtime.enter();
         let number = self.number;
-        let stand = self.workers_frozen;
         self.programs.lock().retain_mut(|program| {
             stage::set_turn((number, program.pid));
+            let stand = self.workers_frozen || now < program.frozen_until;
             if !self.frozen {
                 program.run_beside(span, stand);
             }
             let lives = if stand { !program.is_killed() } else { program.run(now) };
-            if lives {
+            // A worker exits when it finds its link closed. The agent closes the link of a worker that does not read its large messages.
+            let exits = self.workload == Workload::Traffic && !stand && program.is_disconnected();
+            if lives && !exits {
                 return true;
             }
             // A worker that does not stop is killed when its agent exits.

@@ -17,7 +17,8 @@
 //! The guarantees are checked after every step (`checks`). After the faults have ended, all hosts must agree again, every name must
 //! respond, and every message must have an outcome. A run is determined by its seed alone.
 //!
-//! [`crate::links`] simulates lanes, flows and large messages with its own faults.
+//! The other functions of this module are scenarios with their own workloads. For example, [`traffic()`] covers lanes, flows and large
+//! messages.
 
 mod absence;
 mod actors;
@@ -32,6 +33,7 @@ mod programs;
 mod relays;
 mod savers;
 mod stage;
+mod traffic;
 mod world;
 
 pub use absence::AwayHost;
@@ -40,6 +42,10 @@ pub use journals::Entry;
 pub use operations::{OPERATIONS, Operation};
 pub use paths::Paths;
 pub use stage::Holding;
+pub use traffic::{
+    TrafficReport,
+    faults::{FaultPhase, PHASES, TRAFFIC_FAULTS, TimedFault, TrafficFault},
+};
 
 use std::{collections::BTreeMap, fmt, time::Duration};
 
@@ -66,6 +72,8 @@ pub struct ConventionReport {
     pub faults: BTreeMap<ConventionFault, u64>,
     /// The operator's actions that were carried out.
     pub operations: BTreeMap<Operation, u64>,
+    /// The statistics of [`traffic()`].
+    pub traffic: TrafficReport,
     /// An order-dependent checksum of all observations.
     pub sum: u64,
 }
@@ -297,4 +305,12 @@ pub fn run(seed: u64) -> Result<ConventionReport, ConventionBroken> {
 /// An invariant does not hold.
 pub fn live_messaging(seed: u64) -> Result<ConventionReport, ConventionBroken> {
     world::ConventionWorld::of(seed, crate::Random::new(seed), 3).run(world::ConventionWorld::live_messaging)
+}
+
+/// Senders on three hosts send numbered messages to named and anonymous receivers, while faults are timed to hit those messages.
+///
+/// # Errors
+/// Returns the invariant that was violated.
+pub fn traffic(seed: u64) -> Result<ConventionReport, ConventionBroken> {
+    world::ConventionWorld::of(seed, crate::Random::new(seed), 3).run(world::ConventionWorld::traffic)
 }

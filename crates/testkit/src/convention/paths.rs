@@ -1,7 +1,7 @@
 //! The network paths between hosts, with their latency, packet loss and partitions.
 
 use crate::Random;
-use odeon_protocol::Time;
+use odeon_protocol::{Time, limits::LANES};
 use odeon_transport::quic::simulated::{Packet, SimulatedNetwork};
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
@@ -30,6 +30,8 @@ pub struct Paths {
     pub(super) cut: BTreeSet<HostPath>,
     /// The packet loss, in percent.
     pub(super) loss: BTreeMap<HostPath, u64>,
+    /// The hosts at which every batch of frames arrives twice.
+    pub(super) repeated: BTreeSet<SocketAddr>,
     /// The additional delay of packets.
     pub late: BTreeMap<HostPath, Duration>,
     /// The delayed packets that have not left yet.
@@ -117,6 +119,9 @@ impl Paths {
                 continue;
             }
             let next = stream_of(&packet).and_then(|stream| self.next_of(stream));
+            if passed && self.repeated.contains(&packet.to) && is_batch(&packet) {
+                arriving.push(packet.clone());
+            }
             if passed {
                 arriving.push(packet);
             }
@@ -149,6 +154,11 @@ impl Paths {
             }
         }
     }
+}
+
+/// Returns whether a packet has a batch of a lane. Lanes use the highest stream numbers.
+fn is_batch(packet: &Packet) -> bool {
+    packet.stream().is_some_and(|(_, stream)| u64::MAX - stream < LANES as u64)
 }
 
 fn stream_of(packet: &Packet) -> Option<StreamKey> {

@@ -6,6 +6,7 @@ use super::{
     relays::Relay,
     savers::{CarefulSaver, LazySaver, RetiringSaver},
     stage::{self, StageEvent},
+    traffic::receivers::Receiver,
 };
 use crate::balance::{self, Life};
 use bytes::BytesMut;
@@ -45,6 +46,17 @@ const KILLED: ExitCause = ExitCause::WorkerKilled { signal: 9 };
 /// The processes of one host.
 pub(super) type Programs = Arc<Mutex<Vec<WorkerProgram>>>;
 
+/// Selects the actor types and the processes of a host's workers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Workload {
+    /// The agent's own worker runs all actors in one process.
+    Standard,
+    /// The durable actors come from a deployment.
+    Deployed,
+    /// The agent's own worker has two processes, which also run the receivers of the message scenario.
+    Traffic,
+}
+
 /// A simulated worker process.
 #[derive(Debug)]
 pub(super) struct WorkerProgram {
@@ -63,6 +75,8 @@ pub(super) struct WorkerProgram {
     beside: Duration,
     /// Whether it was killed by a fault, and not by its agent.
     by_fault: bool,
+    /// The time until which only this process is frozen.
+    pub(super) frozen_until: Time,
 }
 
 /// The bytes in transit between a process and its agent's tasks.
@@ -73,12 +87,14 @@ struct ProgramPipe {
     more: Notify,
     /// Whether all its actors have stopped at the agent's request.
     stopped: AtomicBool,
+    /// Whether the agent has closed the link.
+    closed: AtomicBool,
 }
 
 /// Returns a function that launches processes and adds them to `programs`. A process with arguments belongs to a
-/// deployment. The durable actors run there if `deploys` is set, and otherwise in the agent's own worker. The arguments
-/// are the number of the version, and optionally the number of its processes.
-pub(super) fn spawn(programs: &Programs, deploys: bool) -> SpawnSimulated {
+/// deployment. The arguments are the number of the version, and optionally the number of its processes.
+pub(super) fn spawn(programs: &Programs, workload: Workload) -> SpawnSimulated {
+    let deploys = workload == Workload::Deployed;
     let programs = programs.clone();
     SpawnSimulated(Arc::new(move |command| {
         let processes = command.args.get(1).map_or(1, |count| count.parse().expect("a number of processes"));
@@ -90,6 +106,9 @@ pub(super) fn spawn(programs: &Programs, deploys: bool) -> SpawnSimulated {
             worker = worker.register::<CarefulSaver>().register::<LazySaver>().register::<RetiringSaver>();
             worker =
                 worker.register::<StrictJournal>().register::<LazyJournal>().register::<Courier>().register::<Relay>();
+        }
+        if workload == Workload::Traffic {
+            worker = worker.processes(2).register::<Receiver>();
         }
         let (socket, theirs) = Socket::memory();
         let kill = CancellationToken::new();
@@ -144,6 +163,7 @@ async fn join(
         report_at: None,
         beside: Duration::ZERO,
         by_fault: false,
+        frozen_until: Time::ZERO,
     });
     // The agent's own worker comes first.
     programs.lock().sort_by_key(|program| !program.args.is_empty());
@@ -156,6 +176,7 @@ async fn read(mut reader: SocketReader, pipe: Arc<ProgramPipe>) {
             pipe.incoming.lock().push(frame);
         }
     }
+    pipe.closed.store(true, Ordering::Relaxed);
 }
 
 async fn write(mut writer: SocketWriter, pipe: Arc<ProgramPipe>) {
@@ -202,6 +223,11 @@ impl WorkerProgram {
             self.pipe.more.notify_one();
         }
         !(outgoing.is_empty() && self.pipe.stopped.load(Ordering::Relaxed))
+    }
+
+    /// Returns whether its agent has closed its link.
+    pub(super) fn is_disconnected(&self) -> bool {
+        self.pipe.closed.load(Ordering::Relaxed)
     }
 
     /// Returns whether the process was killed, which can also happen while it is frozen.
@@ -264,6 +290,21 @@ impl WorkerProgram {
     /// Returns whether this actor runs in the process.
     pub(super) fn has_actor(&self, serial: Serial) -> bool {
         self.process.has_actor(serial)
+    }
+
+    /// Returns whether any of its messages to other processes has no outcome yet.
+    pub(super) fn has_outstanding(&self) -> bool {
+        self.process.system().stats().outstanding > 0
+    }
+
+    /// Returns whether one of its flows waits to learn which messages were lost.
+    pub(super) fn is_fencing(&self) -> bool {
+        self.process.is_fencing()
+    }
+
+    /// Returns whether it has received a part of a large frame.
+    pub(super) fn receives_large_frame(&self) -> bool {
+        self.process.has_begun()
     }
 
     /// Describes its flows that have outstanding messages.

@@ -3,7 +3,7 @@
 //! It is thread-local, because a whole run executes on one thread.
 
 use crate::balance;
-use std::{cell::RefCell, mem, time::Duration};
+use std::{cell::RefCell, collections::BTreeMap, mem, time::Duration};
 
 /// The host and the process whose actors are running.
 pub(super) type StageTurn = (u64, u32);
@@ -62,6 +62,17 @@ pub(super) enum StageEvent {
     Ended(String),
     /// An agent has killed a worker that had been running together with it for this long.
     Killed { beside: Duration },
+    /// An event of the message scenario.
+    Traffic(super::traffic::TrafficEvent),
+}
+
+/// The delays of a slow receiver.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Slowdown {
+    /// The delay of each message.
+    pub(super) delay: Duration,
+    /// The sum of the remaining delays.
+    pub(super) total: Duration,
 }
 
 /// See the module documentation.
@@ -71,6 +82,8 @@ pub(super) struct ConventionStage {
     turn: StageTurn,
     seen: Vec<(StageTurn, StageEvent)>,
     calm: bool,
+    /// The slow receivers, by key.
+    slow: BTreeMap<u64, Slowdown>,
     ended: Vec<balance::CountedProcess>,
 }
 
@@ -103,6 +116,21 @@ pub(super) fn calm() {
 /// Returns whether all faults have healed.
 pub(super) fn is_calm() -> bool {
     with(|stage| stage.calm)
+}
+
+/// Makes the receiver with this key slow.
+pub(super) fn slow_down(key: u64, slowdown: Slowdown) {
+    with(|stage| stage.slow.insert(key, slowdown));
+}
+
+/// Returns the delay of a receiver's next message.
+pub(super) fn take_delay(key: u64) -> Duration {
+    with(|stage| {
+        let Some(slowdown) = stage.slow.get_mut(&key) else { return Duration::ZERO };
+        let delay = slowdown.delay.min(slowdown.total);
+        slowdown.total -= delay;
+        delay
+    })
 }
 
 /// Sets the process whose actors run from now on.

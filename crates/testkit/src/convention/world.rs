@@ -14,6 +14,7 @@ mod rebalancing;
 mod settling;
 mod slow_disks;
 mod tiers;
+mod traffic;
 mod voters;
 mod workflows;
 
@@ -132,6 +133,7 @@ impl ConventionWorld {
                     + self.checks.relays.accepted.len() as u64
                     + self.checks.journals.accepted.len() as u64,
                 failed: self.checks.ledger.failed,
+                traffic: self.checks.traffic.report,
                 sum: self.checks.sum,
                 ..self.report
             }),

@@ -58,3 +58,30 @@ fn a_loss_without_a_fault_is_a_violation() {
     ledger.tells(61, 7, (FLOW, false));
     assert!(!is_whole(&ledger));
 }
+
+#[test]
+fn a_second_report_of_a_message_is_a_violation() {
+    let check = |ledger: &LedgerCheck| ledger.check_reports(&[7].into());
+    let why = (true, String::new());
+    let mut ledger = ledger();
+    ledger.returned(10, &why).unwrap();
+    check(&ledger).unwrap();
+    ledger.returned(10, &why).unwrap();
+    assert!(check(&ledger).unwrap_err().contains("message 10"));
+
+    let mut ledger = self::ledger();
+    ledger.lost(FLOW, (1, 15)).unwrap();
+    ledger.returned(20, &why).unwrap();
+    check(&ledger).expect("it was accepted afterwards");
+    ledger.returned(10, &why).unwrap();
+    assert!(check(&ledger).unwrap_err().contains("message 10"));
+}
+
+#[test]
+fn more_losses_than_accepted_messages_are_a_violation() {
+    let mut ledger = ledger();
+    ledger.lost(FLOW, (2, 30)).unwrap();
+    ledger.check_reports(&[7].into()).unwrap();
+    ledger.lost(FLOW, (1, 30)).unwrap();
+    assert!(ledger.check_reports(&[7].into()).unwrap_err().contains("3 of 2"));
+}

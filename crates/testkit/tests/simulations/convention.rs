@@ -7,7 +7,7 @@ use odeon_testkit::{
 };
 use std::{collections::BTreeMap, env, thread, time::Duration};
 
-fn show() {
+pub(crate) fn show() {
     if let Some(level) = env::var("ODEON_SHOW").ok().and_then(|level| level.parse::<tracing::Level>().ok()) {
         // Another test may have set the subscriber already.
         let _ = tracing_subscriber::fmt().without_time().with_ansi(false).with_max_level(level).try_init();

@@ -9,3 +9,4 @@ mod crowd;
 mod links;
 mod states;
 mod tables;
+mod traffic;

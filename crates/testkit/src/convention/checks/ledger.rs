@@ -5,6 +5,11 @@
 //! - **CA-3.** Every user completes its tells and asks, unless its process has exited.
 //! - **CA-4.** Once nothing is in flight, the missing tells from a live user to a name do not exceed the number reported as lost.
 //! - **CA-5.** Without faults, every tell from a sender that holds no name is handled, and nothing is lost.
+//!
+//! The message scenario also checks the reports themselves, with [`LedgerCheck::check_reports`]:
+//!
+//! - **CA-6.** A tell is returned at most once, and never after it was reported as lost.
+//! - **CA-7.** The number reported as lost does not exceed the tells that were accepted and not returned.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -24,6 +29,12 @@ struct LedgerMessage {
 }
 
 impl LedgerMessage {
+    /// Returns whether one of these loss reports covers the message.
+    fn is_reported_lost(&self, lost: &BTreeMap<(u64, u64), LedgerLoss>) -> bool {
+        let since = self.flow.and_then(|flow| lost.get(&flow)).map_or(0, |lost| lost.since);
+        !self.returned && self.accepted.is_some_and(|at| at < since)
+    }
+
     /// Records that the sender was notified that the message was not handled.
     fn refuse(&mut self, id: u64, why: &str) -> Result<(), String> {
         self.refused = Some(why.to_owned());
@@ -52,6 +63,8 @@ pub struct LedgerCheck {
     /// The reported losses, by sender and name.
     pub lost: BTreeMap<(u64, u64), LedgerLoss>,
     calm_from: Option<u64>,
+    /// The first tell that was returned although it already had an outcome.
+    returned_again: Option<u64>,
     pub(in crate::convention) answered: u64,
     pub(in crate::convention) failed: u64,
 }
@@ -96,8 +109,7 @@ impl LedgerCheck {
         if let Some(why) = &message.refused {
             return Err(format!("message {id} is handled, and its sender was told otherwise: {why}"));
         }
-        let since = message.flow.and_then(|flow| self.lost.get(&flow)).map_or(0, |lost| lost.since);
-        if !message.returned && message.accepted.is_some_and(|at| at < since) {
+        if message.is_reported_lost(&self.lost) {
             return Err(format!("message {id} is handled, and its sender was told that it is lost"));
         }
         Ok(())
@@ -106,6 +118,9 @@ impl LedgerCheck {
     /// Records that a tell was returned.
     pub fn returned(&mut self, id: u64, (may_have_run, why): &(bool, String)) -> Result<(), String> {
         let message = self.all.entry(id).or_default();
+        if message.returned || message.is_reported_lost(&self.lost) {
+            self.returned_again.get_or_insert(id);
+        }
         message.returned = true;
         if *may_have_run { Ok(()) } else { message.refuse(id, why) }
     }
@@ -145,6 +160,33 @@ impl LedgerCheck {
     /// Records that all faults have healed and nothing is in flight. Later messages have ids from `first` upwards.
     pub fn calm_from(&mut self, first: u64) {
         self.calm_from = Some(first);
+    }
+
+    /// Checks that no tell was reported twice, and that these processes were not told of more losses than are possible.
+    pub fn check_reports(&self, processes: &BTreeSet<u32>) -> Result<(), String> {
+        if let Some(id) = self.returned_again {
+            return Err(format!("message {id} is returned after it was returned or reported as lost"));
+        }
+        for (flow, lost) in &self.lost {
+            let tells = Vec::from_iter(self.all.values().filter(|message| message.flow == Some(*flow)));
+            let is_running = tells.iter().all(|tell| processes.contains(&tell.process));
+            let possible = tells.iter().filter(|tell| tell.accepted.is_some() && !tell.returned).count() as u64;
+            if is_running && lost.count > possible {
+                let (by, to) = flow;
+                return Err(format!("{} of {possible} messages from {by} to {to} are reported as lost", lost.count));
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the number of tells and asks.
+    pub(in crate::convention) fn count_sent(&self) -> u64 {
+        self.all.len() as u64
+    }
+
+    /// Returns the number of tells that were returned.
+    pub(in crate::convention) fn count_returned(&self) -> u64 {
+        self.all.values().filter(|message| message.returned).count() as u64
     }
 
     /// Checks that every tell from these processes has an outcome. Nothing may be in flight.

@@ -44,7 +44,7 @@ impl ConventionWorld {
 
     /// Returns whether this fault cannot be injected on the host now. Only one disk is lost, because until all hosts
     /// agree again, a second loss could leave no majority that has the log.
-    fn is_busy(&self, fault: ConventionFault, host: usize) -> bool {
+    pub(super) fn is_busy(&self, fault: ConventionFault, host: usize) -> bool {
         let mut there = self.active.iter().filter(|active| active.host == host);
         match fault {
             _ if self.newcomer.as_ref().is_some_and(|newcomer| newcomer.host == host) => true,
@@ -62,11 +62,21 @@ impl ConventionWorld {
     /// Injects a random fault.
     pub(super) fn inject(&mut self) {
         let (fault, host) = self.choose();
-        let other = (host + 1 + self.random.below(self.machines.len() as u64 - 1) as usize) % self.machines.len();
+        let other = self.any_host_but(host);
         if self.is_busy(fault, host) {
             return;
         }
         let lasts = if self.calm { fault.lasts_long(&mut self.random) } else { fault.lasts(&mut self.random) };
+        self.begin_fault(fault, host, other, lasts);
+    }
+
+    pub(super) fn any_host_but(&mut self, host: usize) -> usize {
+        let hosts = self.machines.len();
+        (host + 1 + self.random.below(hosts as u64 - 1) as usize) % hosts
+    }
+
+    /// Injects a fault, which is healed after `lasts`.
+    pub(super) fn begin_fault(&mut self, fault: ConventionFault, host: usize, other: usize, lasts: Duration) {
         self.tell(format!("{fault:?} h{} (h{}) for {lasts:?}", host + 1, other + 1));
         *self.report.faults.entry(fault).or_default() += 1;
         match fault {
@@ -148,6 +158,7 @@ impl ConventionWorld {
         self.paths.cut.clear();
         self.paths.loss.clear();
         self.paths.late.clear();
+        self.paths.repeated.clear();
         let addresses: Vec<_> = self.machines.iter().map(|machine| machine.address).collect();
         for ActiveFault { fault, host, other, .. } in &self.active {
             let me = addresses[*host];
@@ -157,6 +168,8 @@ impl ConventionWorld {
                 ConventionFault::Deaf => self.paths.cut.extend(others.map(|other| (*other, me))),
                 ConventionFault::Mute => self.paths.cut.extend(others.map(|other| (me, *other))),
                 ConventionFault::Split => self.paths.cut.extend([(me, addresses[*other]), (addresses[*other], me)]),
+                ConventionFault::OneWaySplit => _ = self.paths.cut.insert((me, addresses[*other])),
+                ConventionFault::Repeat => _ = self.paths.repeated.insert(me),
                 ConventionFault::Lossy => {
                     self.paths.loss.extend(others.flat_map(|other| [((me, *other), 25), ((*other, me), 25)]))
                 }
@@ -181,7 +194,7 @@ impl ConventionWorld {
         let anybody = self.has_lost_disk();
         for (host, was) in self.away.iter_mut().enumerate() {
             let away = self.active.iter().any(|active| match active.fault {
-                ConventionFault::Split => active.host == host || active.other == host,
+                ConventionFault::Split | ConventionFault::OneWaySplit => active.host == host || active.other == host,
                 // The delayed host may be the leader, which no host can then reach.
                 ConventionFault::Late => true,
                 fault => (active.host == host || anybody) && fault.is_outage(),

@@ -1,7 +1,7 @@
 //! Asks durable actors while their worker is redeployed, both without faults and with a process killed during some phase.
 
 use super::{AGREEMENT_TIMEOUT, ConventionWorld};
-use crate::convention::{checks::Trouble, savers::SAVERS};
+use crate::convention::{checks::Trouble, programs::Workload, savers::SAVERS};
 use odeon_cluster::{capability::Map, rollout::DeployDuty};
 use odeon_protocol::{
     deployment::{DeployRequest, DeploymentRecord, RolloutStage},
@@ -16,7 +16,7 @@ const NAME: &str = "savers";
 impl ConventionWorld {
     pub(in crate::convention) fn deployments(&mut self, has_siblings: bool) -> Result<(), String> {
         self.quiet = true;
-        self.machines.iter_mut().for_each(|machine| machine.deploys = true);
+        self.machines.iter_mut().for_each(|machine| machine.workload = Workload::Deployed);
         self.form()?;
         self.idle_for(300)?;
         let last = 2 + u64::from(self.random.chance(25));
