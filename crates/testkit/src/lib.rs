@@ -2,8 +2,7 @@
 //!
 //! | module | simulates or checks |
 //! |---|---|
-//! | [`convention`] | complete agents and their workers, under faults and an operator's actions |
-//! | [`links`] | the path of a message: the workers' links, the routers and the lanes between hosts |
+//! | [`convention`] | complete agents, their workers and their messages, under faults and an operator's actions |
 //! | [`states`] | durable actors and the state replicas, without agents |
 //! | [`tables`] | tables on those replicas, with former holders and an operator |
 //! | [`forming`] | the decisions of seeds that form a cluster, without agents |
@@ -18,7 +17,6 @@ pub mod convention;
 pub mod crowd;
 pub mod forming;
 pub mod fuzz;
-pub mod links;
 pub mod panics;
 mod random;
 pub mod seeds;

@@ -76,17 +76,18 @@ where
 const fn recorded_seed(fault: Fault) -> u64 {
     match fault {
         Fault::AnswerBeforeSave => 194,
-        Fault::AnswersGivenUp => 116,
-        Fault::DedupeOff => 79,
+        Fault::AnswersGivenUp => 14,
+        Fault::DedupeOff => 1,
         Fault::DeliverBeforeSave => 35,
         Fault::EpochsNotReserved => 5,
         Fault::FenceBeforeSave => 53,
+        Fault::ForwardInsteadOfBounce => 1,
         Fault::LeaveWithoutHandover => 34,
         Fault::NoCatchUp => 44,
-        Fault::NoFence => 6,
         Fault::ReleaseBeforeSave => 5,
-        Fault::ResendToNewerBoot => 164,
+        Fault::ResendToNewerBoot => 11,
         Fault::SendBeforeSave => 21,
+        Fault::SettleOnReceipt => 1,
         Fault::TaskBeforeSave => 9,
         _ => 0,
     }

@@ -40,11 +40,6 @@ pub(crate) fn advance(now: Time) {
     due.into_iter().for_each(Waker::wake);
 }
 
-/// Returns the time at which the next sleeper wakes.
-pub(crate) fn next() -> Option<Time> {
-    SLEEPERS.with_borrow(|sleepers| sleepers.asleep.first_key_value().map(|((at, _), _)| *at))
-}
-
 /// Sleeps in simulated time.
 pub(crate) fn sleep(span: Duration) -> Sleep {
     Sleep { until: SLEEPERS.with_borrow(|sleepers| sleepers.now + span), key: None }

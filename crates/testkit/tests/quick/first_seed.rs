@@ -1,6 +1,6 @@
 //! Runs one seed of each simulation, which is quick enough without optimization. The target `simulations` runs more.
 
-use odeon_testkit::{convention, crowd::Crowd, links, seeds, states, tables};
+use odeon_testkit::{convention, crowd::Crowd, seeds, states, tables};
 use std::fmt::Display;
 
 /// Runs seed 0. Unlike a direct call, `run_all` also notices a panic in a spawned task.
@@ -10,7 +10,7 @@ fn first_seed<R: Send + 'static, B: Display + Send + 'static>(run: fn(u64) -> Re
 
 #[test]
 fn messages_under_faults() {
-    assert!(first_seed(links::run).handled > 0);
+    assert!(first_seed(convention::traffic).traffic.handled > 0);
 }
 
 #[test]

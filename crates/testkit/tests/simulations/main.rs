@@ -6,7 +6,6 @@
 
 mod convention;
 mod crowd;
-mod links;
 mod states;
 mod tables;
 mod traffic;
