@@ -19,8 +19,7 @@ const ARROWS: [(&str, &[&str]); 22] = [
     ("odeon-transport", &["odeon-protocol"]),
     ("odeon-sys", &["odeon-protocol"]),
     ("odeon-convention", &["odeon-protocol", "odeon-cluster", "odeon-transport", "odeon-sys"]),
-    // Only its simulation uses the convention.
-    ("odeon-router", &["odeon-protocol", "odeon-cluster", "odeon-transport", "odeon-sys", "odeon-convention"]),
+    ("odeon-router", &["odeon-protocol", "odeon-cluster", "odeon-transport", "odeon-sys"]),
     ("odeon-store", &["odeon-protocol", "odeon-cluster", "odeon-sys", "odeon-convention", "odeon-router"]),
     (
         "odeon-node",

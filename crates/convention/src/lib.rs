@@ -82,8 +82,6 @@ pub use odeon_sys::clock::now;
 pub use odeon_sys::medium::SimulatedDisk;
 pub use orders::{CALL_WAIT, ONE_MOVE, SUSPECT_WAIT};
 pub use peers::link_calls::are_small_saves;
-#[doc(hidden)]
-pub use peers::links::{DOWN_MAX, replaced};
 pub use peers::service::RemoteClient;
 pub use peers::{
     links::{LinkStatus, Unsent},

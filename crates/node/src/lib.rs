@@ -39,9 +39,6 @@ mod observe;
 mod operator;
 mod questions;
 pub mod recovery;
-#[cfg(feature = "simulation")]
-#[doc(hidden)]
-pub use odeon_router::simulation;
 mod stops;
 mod topics;
 mod workers;

@@ -29,9 +29,6 @@ mod holds;
 mod metrics;
 mod pace;
 mod peers;
-#[cfg(feature = "simulation")]
-#[doc(hidden)]
-pub mod simulation;
 mod table;
 mod threads;
 mod troupes;

@@ -35,7 +35,7 @@ use std::{
 use tokio::time::{Instant, sleep};
 
 /// How long frames wait for a link that is down.
-pub const DOWN_MAX: Duration = Duration::from_secs(10);
+const DOWN_MAX: Duration = Duration::from_secs(10);
 /// The interval for checking the links.
 const TICK: Duration = Duration::from_millis(250);
 
@@ -444,7 +444,7 @@ impl PeerLinks {
 
 /// Moves the frames that are addressed to a peer's newer incarnation to its lanes, which is safe because the older incarnation cannot have
 /// handled them. Returns all other frames.
-pub fn replaced(older: &Lanes, newer: &Lanes) -> Undelivered {
+fn replaced(older: &Lanes, newer: &Lanes) -> Undelivered {
     let resends = planted::is(Fault::ResendToNewerBoot);
     let is_for_newer = |frame: &[u8]| resends || to_of(frame).is_some_and(|to| to.boot >= newer.boot());
     let goes_on = older.take_back(is_for_newer);

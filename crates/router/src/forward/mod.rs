@@ -350,7 +350,7 @@ impl Router {
     }
 
     /// Returns the total size of the held frames in bytes.
-    #[cfg(any(test, feature = "simulation"))]
+    #[cfg(test)]
     pub(crate) fn held_bytes(&self) -> usize {
         self.holds.bytes()
     }

@@ -30,7 +30,7 @@ mod large;
 mod link;
 mod outbound;
 #[cfg(feature = "simulation")]
-pub mod simulation;
+mod simulation;
 
 use super::connection::{Connection, ConnectionClosed, ConnectionPurpose};
 use crate::frame_io::FrameGate;

@@ -1,9 +1,7 @@
-//! Lanes for simulations.
-//!
-//! Either the simulator itself carries the batches, acknowledgements and resume messages, or simulated connections carry them in pieces.
+//! Carries the batches, acknowledgements and resume messages of lanes over simulated connections.
 
 use super::{
-    Lanes, LanesInner, lanes_of,
+    LanesInner, lanes_of,
     link::{ACK_AFTER, RESUME_WITHIN, Resume, garbage, resume},
 };
 use crate::quic::{connection::ConnectionPurpose, simulated::ConnectionEnd};
@@ -13,87 +11,12 @@ use std::{
     future::{pending, poll_fn},
     io,
     sync::{Arc, atomic::Ordering},
-    task::{Poll, Waker},
+    task::Poll,
 };
 use tokio::time::{Instant, sleep_until, timeout};
 
 /// The stream for the resume message and the acknowledgements.
 const ACK_STREAM: usize = LANES;
-
-/// The resume message, which each end of a connection sends first.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct LanesGreeting(Resume);
-
-/// The interface through which a simulation drives lanes.
-#[derive(Clone, Copy, Debug)]
-pub struct SimulatedLanes<'a>(&'a Lanes);
-
-impl Lanes {
-    /// See [`SimulatedLanes`].
-    #[must_use]
-    pub fn simulated(&self) -> SimulatedLanes<'_> {
-        SimulatedLanes(self)
-    }
-}
-
-impl SimulatedLanes<'_> {
-    /// Returns this end's resume message.
-    #[must_use]
-    pub fn greeting(&self) -> LanesGreeting {
-        LanesGreeting(resume(&self.0.shared, 0))
-    }
-
-    /// Starts a connection with the peer's resume message. Returns the number of the first frame to send on each lane.
-    ///
-    /// # Errors
-    /// Fails if the peer acknowledges frames that were never sent.
-    pub fn connect(&self, peer: LanesGreeting) -> io::Result<[u64; LANES]> {
-        self.0.shared.resume(peer.0, 0..LANES)
-    }
-
-    /// Returns the next batch to send on a lane.
-    #[must_use]
-    pub fn take(&self, lane: usize) -> Option<Bytes> {
-        let batch = self.0.shared.take_batch(lane, Waker::noop());
-        self.0.shared.wake_room(lane);
-        batch
-    }
-
-    /// Returns whether any large frame is unsent or unacknowledged.
-    #[must_use]
-    pub fn has_large(&self) -> bool {
-        self.0.shared.has_large()
-    }
-
-    /// Receives a batch on the connection that started with the resume message `peer`. `first` is the number of its first frame. Returns
-    /// the number that follows its last frame.
-    ///
-    /// # Errors
-    /// Fails if the bytes are not whole frames.
-    pub fn receive(&self, peer: LanesGreeting, lane: usize, first: u64, batch: &Bytes) -> io::Result<u64> {
-        let frames = cut(batch)?;
-        let next = first + frames.len() as u64;
-        self.0.shared.take(peer.0.session(), lane, first, frames);
-        Ok(next)
-    }
-
-    /// Returns the number of frames received on each lane, for the other end's [`SimulatedLanes::acknowledge`].
-    #[must_use]
-    pub fn received(&self) -> [u64; LANES] {
-        std::array::from_fn(|lane| self.0.shared.inbound[lane].lock().received())
-    }
-
-    /// Records how many frames the other end has received on each lane.
-    ///
-    /// # Errors
-    /// Fails if the peer acknowledges frames that were never sent.
-    pub fn acknowledge(&self, received: [u64; LANES]) -> io::Result<()> {
-        for (lane, count) in received.into_iter().enumerate() {
-            self.0.shared.acknowledge(lane, count).map_err(io::Error::other)?;
-        }
-        Ok(())
-    }
-}
 
 fn cut(batch: &[u8]) -> io::Result<Vec<BytesMut>> {
     let mut splitter = Splitter::default();
