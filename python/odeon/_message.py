@@ -14,8 +14,6 @@ from ._stream import Stream, StreamType
 
 R_co = TypeVar("R_co", covariant=True)
 
-_NAME_BYTES_MAX = 128
-
 
 @dataclasses.dataclass(frozen=True)
 class MessageOptions:
@@ -128,9 +126,10 @@ def package_of(module_name: str) -> str:
 
 def checked_name(cls: type, name: str) -> str:
     is_plain = isinstance(name, str) and name.isprintable() and not {" ", "/"} & set(name)
-    if not is_plain or not 0 < len(name.encode()) <= _NAME_BYTES_MAX or name.startswith("odeon:"):
+    longest = _native.TYPE_NAME_BYTES_MAX
+    if not is_plain or not 0 < len(name.encode()) <= longest or name.startswith("odeon:"):
         raise ValueError(
-            f"{cls.__name__}: {name!r} is not a valid name. A name has 1 to {_NAME_BYTES_MAX} bytes, "
+            f"{cls.__name__}: {name!r} is not a valid name. A name has 1 to {longest} bytes, "
             "contains no whitespace or `/`, and does not begin with `odeon:`"
         )
     return name

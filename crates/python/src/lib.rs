@@ -43,4 +43,13 @@ mod _native {
         system::System,
         table::{Rows, Table, TableType, Walk},
     };
+
+    #[pymodule_export]
+    const TYPE_NAME_BYTES_MAX: usize = odeon::dynamic::TYPE_NAME_BYTES_MAX;
+
+    /// Returns the seconds of a text such as `10m`, or `None` if the text is not a duration.
+    #[pyo3::pyfunction]
+    fn parse_duration(text: &str) -> Option<f64> {
+        odeon::dynamic::parse_duration(text).ok().map(|duration| duration.as_secs_f64())
+    }
 }

@@ -65,9 +65,10 @@ pub use deferred::DeferredReply;
 pub use definition::{ActorDefinition, DynamicType, Factory};
 pub use odeon_cluster::workflow::tasks::{AttemptError, ErrorKind};
 pub use odeon_protocol::{
+    duration::parse as parse_duration,
     fast_hash::FastHash,
     frame::UnknownFields,
-    limits::BODY_BYTES_MAX,
+    limits::{BODY_BYTES_MAX, TYPE_NAME_BYTES_MAX},
     shape::{Plain, Postcard, TextFormat},
 };
 pub use receiver::Receiver;
