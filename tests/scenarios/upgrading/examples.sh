@@ -12,8 +12,9 @@ rm -rf target/examples
 mkdir -p target/examples/tests/src
 git archive "$commit" crates/examples docs python/examples python/tests pyproject.toml | tar -x -C target/examples
 cd target/examples
+[ ! -d crates/examples/probe ] || mv crates/examples/probe crates/probe
 packages=(-p odeon-tests)
-for example in crates/examples/*; do
+for example in crates/examples/* crates/probe; do
   packages+=(-p "${example##*/}")
   # Cargo tells these builds from those of today's examples by the version.
   sed -i "s/^version.workspace = true/version = \"0.0.0-g$commit\"/" "$example/Cargo.toml"
@@ -22,12 +23,12 @@ done
 reqwest=$(git -C "$root" show "$commit:Cargo.toml" | grep '^reqwest = ')
 sed -i "s/^reqwest.workspace = true/$reqwest/" crates/examples/crawl/Cargo.toml
 # These are the upgrade steps from the changelog that the examples need.
-find crates/examples -name '*.rs' -exec sed -i -E -e '/^ *\/\//!s/worker!\[[^]]*\]/&.in_memory_if_alone()/g' \
+find crates/examples crates/probe -name '*.rs' -exec sed -i -E -e '/^ *\/\//!s/worker!\[[^]]*\]/&.in_memory_if_alone()/g' \
   -e '/^ *\/\//!s/System::local\(\)/&.in_memory()/' {} +
 for path in "$root"/crates/* "$root"/crates/examples/* "$root/python/odeon" "$root/README.md"; do
   [ -e "${path#"$root"/}" ] || ln -s "$path" "${path#"$root"/}"
 done
-sed '/path = "crates\/examples/s/version = "[^"]*", //' "$root/Cargo.toml" >Cargo.toml
+sed -E '/path = "crates\/(examples|probe)/s/version = "[^"]*", //' "$root/Cargo.toml" >Cargo.toml
 cp "$root/Cargo.lock" .
 
 # This package has nothing to build. Selecting it enables the features that the rest of the workspace uses.
