@@ -241,7 +241,8 @@ impl UnitTask {
             Err(why) => Err(format!("{why} (last output: {last})")),
             Ok(()) if asked => Ok(()),
             Ok(()) => Err(format!(
-                "{id} (pid {pid}) terminated: {cause}{}",
+                "{} (pid {pid}) terminated: {cause}{}",
+                WorkerId(self.unit),
                 if last.is_empty() { last } else { format!(" (last output: {last})") }
             )),
         };

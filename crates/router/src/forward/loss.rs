@@ -58,7 +58,7 @@ impl Router {
         }
         let why = Why {
             reason: Reason::WorkerLost,
-            text: format!("{} ({id}) exited before it replied", process.name),
+            text: format!("{} exited before it replied", process.name),
             may_have_run: true,
         };
         for lost in self.asks.lose(Towards::Process(id)) {
