@@ -38,6 +38,8 @@ pub enum RouterEvent {
     },
     /// Replies to another agent are being dropped because its queue is full. This is reported once for each of its incarnations.
     AnswersDropped { node: NodeId },
+    /// A supervised worker does not read its link. The controller kills it, which closes the link.
+    NotReading { process: WorkerId, why: String },
     /// A process's link has closed, and all its frames have been processed.
     Closed { process: WorkerId, why: Option<String> },
     /// A process was lost, together with its blocks of serials.

@@ -35,6 +35,9 @@ use tokio::{runtime, sync::Notify, time};
 /// How long the router keeps reading from a process after writing to it has ended.
 const FINAL_READ_WAIT: Duration = Duration::from_secs(1);
 
+/// How long the link of a worker that is being killed stays open at most.
+const KILL_WAIT: Duration = Duration::from_secs(5);
+
 /// A handle through which any thread can use the router.
 #[derive(Clone)]
 pub struct RouterHandle {
@@ -51,8 +54,19 @@ pub struct RouterHandle {
 pub struct LinkedProcess {
     /// Its id.
     pub id: WorkerId,
-    /// Whether it has connected with a token, instead of the agent's socket.
-    pub is_remote: bool,
+    /// How it is connected to the agent.
+    pub kind: LinkedKind,
+}
+
+/// How a process is connected to the agent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LinkedKind {
+    /// It is a worker that the agent has started and can kill.
+    Supervised,
+    /// It is any other process of this host.
+    Local,
+    /// It has connected with a token, instead of the agent's socket.
+    Remote,
 }
 
 impl RouterHandle {
@@ -93,7 +107,8 @@ impl RouterHandle {
         let state = self.state.clone();
         let events = self.events.clone();
         self.spawn(async move {
-            let why = serve(&state, process, pace, socket, &outbox, gate, &not_reading).await;
+            let stalled = wait_for_stall(process, &not_reading, &outbox, &events);
+            let why = serve(&state, process, pace, socket, &outbox, gate, stalled).await;
             let mut router = state.lock();
             router.now = odeon_sys::clock::now();
             router.lost(id, outbox.take_unsent());
@@ -337,7 +352,7 @@ impl RouterHandle {
         self.with(|router| router.blocks_lost(node, boot, blocks));
     }
 
-    fn with<T>(&self, change: impl FnOnce(&mut Router) -> T) -> T {
+    pub(crate) fn with<T>(&self, change: impl FnOnce(&mut Router) -> T) -> T {
         let mut router = self.state.lock();
         router.now = odeon_sys::clock::now();
         change(&mut router)
@@ -363,6 +378,25 @@ impl RouterHandle {
     }
 }
 
+/// Waits until a link has to be closed because its process does not read it. Returns the cause.
+///
+/// Closing a link reports the process's messages as lost, but a frozen process may resume and handle them. A supervised worker is
+/// therefore killed first, and its exit closes the link.
+async fn wait_for_stall(
+    process: LinkedProcess,
+    not_reading: &Notify,
+    outbox: &Outbox,
+    events: &Sender<RouterEvent>,
+) -> String {
+    not_reading.notified().await;
+    let why = format!("the process is not reading its messages ({} MiB are queued)", outbox.queued() >> 20);
+    if process.kind == LinkedKind::Supervised {
+        events.push(RouterEvent::NotReading { process: process.id, why: why.clone() });
+        time::sleep(KILL_WAIT).await;
+    }
+    why
+}
+
 /// Reads and writes a process's link until it closes. Returns the cause if the link failed.
 async fn serve(
     state: &Mutex<Router>,
@@ -371,7 +405,7 @@ async fn serve(
     socket: Socket,
     outbox: &Outbox,
     gate: FrameGate,
-    not_reading: &Notify,
+    stalled: impl Future<Output = String>,
 ) -> Option<String> {
     let (reader, writer) = match socket.split() {
         Ok(halves) => halves,
@@ -381,9 +415,7 @@ async fn serve(
     let mut reading = Box::pin(read(state, process, Paced { reader, pace }, inlet));
     let written = tokio::select! {
         why = &mut reading => return why,
-        () = not_reading.notified() => {
-            return Some(format!("the process is not reading its messages ({} MiB are queued)", outbox.queued() >> 20));
-        }
+        why = stalled => return Some(why),
         // The process may have exited while its last frames are still in flight, so continue to read below.
         written = write_frames(outbox, writer) => written,
     };
@@ -403,7 +435,7 @@ async fn read(
         busy_poll::runtime_worked();
         let mut router = state.lock();
         router.now = odeon_sys::clock::now();
-        if process.is_remote {
+        if process.kind == LinkedKind::Remote {
             router.refuse_pickles(process.id, &mut frames);
         }
         if let Err(why) = router.take(process.id, frames) {

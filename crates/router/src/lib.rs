@@ -37,7 +37,7 @@ mod written_off;
 pub use back::Why;
 pub use event::RouterEvent;
 pub use forward::{SaveSink, WorkerSave};
-pub use handle::{LinkedProcess, RouterHandle};
+pub use handle::{LinkedKind, LinkedProcess, RouterHandle};
 pub use metrics::{ByReason, RouterMetrics};
 pub use pace::PacedRequest;
 pub use peers::PeerFrames;

@@ -344,6 +344,7 @@ impl Controller {
                 let host = self.parts.convention.host_name(node);
                 warn!(host, %node, "dropping replies to a host whose queue is full; further drops are not logged");
             }
+            RouterEvent::NotReading { process, why } => Supervisor::of(self).kill_workers([process].into(), &why),
             RouterEvent::Closed { process, why } => self.on_closed(process, why.as_deref()),
             RouterEvent::Lost { process, blocks } => self.on_blocks_lost(process, blocks),
         }

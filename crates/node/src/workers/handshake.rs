@@ -9,7 +9,7 @@ use odeon_protocol::{
     limits::HELLO_WAIT,
     program::ProgramInfo,
 };
-use odeon_router::LinkedProcess;
+use odeon_router::{LinkedKind, LinkedProcess};
 use odeon_transport::{shared::SharedMemory, socket::Socket, unix};
 use std::{
     io,
@@ -74,7 +74,12 @@ async fn admit(
     memory: Option<OwnedFd>,
     mut socket: Socket,
 ) -> Result<(), HandshakeError> {
-    let process = LinkedProcess { id, is_remote: matches!(greeting, ProcessGreeting::Remote(_)) };
+    let kind = match greeting {
+        ProcessGreeting::Worker { .. } => LinkedKind::Supervised,
+        ProcessGreeting::Remote(_) => LinkedKind::Remote,
+        _ => LinkedKind::Local,
+    };
+    let process = LinkedProcess { id, kind };
     let (reply, answer) = oneshot::channel();
     kit.events.push(WorkerEvent::Hello { process: id, greeting, hello: Box::new(hello), reply });
     let admission = answer.await.unwrap_or(Err(AdmissionError::Stopping)).map_err(HandshakeError::Refused);

@@ -52,6 +52,7 @@ pub use saves::{SaveSink, WorkerSave};
 use std::{
     collections::{HashMap, HashSet},
     sync::Arc,
+    time::Duration,
 };
 use tokio::sync::Notify;
 use tracing::debug;
@@ -80,8 +81,8 @@ struct LocalProcess {
     pace: Arc<Pace>,
     /// Notified to close the link when the process has stopped reading.
     not_reading: Arc<Notify>,
-    /// How many chunks of large frames the process has read, and when that number last changed.
-    taken: (u64, Time),
+    /// How many chunks of large frames the process has read, and for how long that number has not changed.
+    taken: (u64, Duration),
 }
 
 impl LocalProcess {
@@ -108,12 +109,17 @@ impl LocalProcess {
         }
     }
 
-    /// Closes the link if the process has made no progress on its queued large frames for `LARGE_UNREAD_FOR`.
-    fn look_at_large(&mut self, now: Time) {
+    /// Closes the link if the process has made no progress on its queued large frames for `LARGE_UNREAD_FOR`. `elapsed` is the time
+    /// since the previous call.
+    fn look_at_large(&mut self, elapsed: Duration) {
         let (waiting, taken) = self.outbox.large();
         if waiting == 0 || taken != self.taken.0 {
-            self.taken = (taken, now);
-        } else if now.since(self.taken.1) >= LARGE_UNREAD_FOR {
+            self.taken = (taken, Duration::ZERO);
+            return;
+        }
+        // A long gap means that the agent itself was frozen, so the process still needs time to catch up.
+        self.taken.1 += elapsed.min(LARGE_UNREAD_FOR / 2);
+        if self.taken.1 >= LARGE_UNREAD_FOR {
             self.not_reading.notify_one();
         }
     }
@@ -125,6 +131,8 @@ pub(crate) struct Router {
     pub(crate) troupes: TroupeRoutes,
     pub(crate) topics: TopicTable,
     pub(crate) now: Time,
+    /// The time of the latest tick.
+    ticked: Time,
     holds: Holds,
     asks: AskTable,
     pub(crate) budget: Budget,
@@ -161,6 +169,7 @@ impl Router {
             troupes: TroupeRoutes::default(),
             topics: TopicTable::default(),
             now: Time::ZERO,
+            ticked: Time::ZERO,
             holds: Holds::default(),
             asks: AskTable::default(),
             budget: Budget::default(),
@@ -192,7 +201,7 @@ impl Router {
         let (pace, not_reading) = <(Arc<Pace>, Arc<Notify>)>::default();
         let blocks = blocks.len();
         let kept = (pace.clone(), not_reading.clone());
-        let taken = (0, self.now);
+        let taken = (0, Duration::ZERO);
         self.processes
             .insert(id, LocalProcess { outbox, withheld: None, name, warned: false, blocks, pace, not_reading, taken });
         kept

@@ -192,7 +192,9 @@ impl Router {
         }
         let now = self.now;
         self.written_off.tick(now);
-        self.processes.values_mut().for_each(|process| process.look_at_large(now));
+        let elapsed = now.since(self.ticked);
+        self.ticked = now;
+        self.processes.values_mut().for_each(|process| process.look_at_large(elapsed));
         self.weigh();
         self.metrics.asks_open.set(self.asks.len() as u64);
         self.metrics.held.set(self.holds.len() as u64);

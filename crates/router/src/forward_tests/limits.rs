@@ -1,6 +1,8 @@
 //! Tests the router's behaviour at its limits.
 
 use super::*;
+use crate::{LinkedKind, LinkedProcess, RouterHandle, RouterThread};
+use odeon_transport::socket::Socket;
 
 #[tokio::test]
 async fn a_full_link_returns_messages_with_their_bodies() {
@@ -77,6 +79,39 @@ async fn only_a_process_that_stops_reading_large_replies_is_disconnected() {
     }
     let told = |notify: Arc<Notify>| async move { timeout(Duration::from_millis(1), notify.notified()).await.is_ok() };
     assert!(told(not_reading).await && !told(slow).await);
+}
+
+#[tokio::test]
+async fn a_freeze_of_the_agent_does_not_disconnect_a_process() {
+    let mut world = World::new();
+    let (_, not_reading) = world.router.attach(WorkerId(3), "healthy".into(), Outbox::default(), &[4]);
+    world.take(W1, &large(Kind::Reply, at(ME, 2, 1), at(ME, 4, 1), 1 << 20));
+    world.router.now = world.router.now + 3 * LARGE_UNREAD_FOR;
+    world.router.tick();
+    assert!(timeout(Duration::from_millis(1), not_reading.notified()).await.is_err());
+}
+
+#[tokio::test]
+async fn a_supervised_worker_that_stops_reading_is_lost_only_when_it_has_exited() {
+    let events = Arc::new(Queue::<RouterEvent>::default());
+    let next_events = async || timeout(Duration::from_secs(30), events.take()).await.unwrap();
+    let thread = RouterThread::current();
+    let peers = Arc::new(Sent::default());
+    let handle = RouterHandle::new(&thread, ME, Boot(10), peers, Sender::new(&events), Arc::default());
+    let (ours, theirs) = Socket::memory();
+    handle.attach(LinkedProcess { id: W1, kind: LinkedKind::Supervised }, "frozen", ours, &[2], || {});
+    let tell = large(Kind::Tell, at(FAR, 2, 1), at(ME, 2, 1), 1 << 20);
+    handle.take_from_peer(FAR, vec![BytesMut::from(&tell.bytes()[..])]);
+    handle.with(|router| {
+        for _ in 0..2 {
+            router.now = router.now + LARGE_UNREAD_FOR / 2;
+            router.tick();
+        }
+    });
+    assert!(matches!(next_events().await[..], [RouterEvent::NotReading { process: W1, .. }]));
+    assert_eq!(handle.process_of(at(ME, 2, 1)), Some(W1), "it may still resume and handle its messages");
+    drop(theirs);
+    assert!(matches!(next_events().await[..], [RouterEvent::Lost { process: W1, .. }, RouterEvent::Closed { .. }]));
 }
 
 #[tokio::test]

@@ -98,7 +98,7 @@ impl<'a> Supervisor<'a> {
         self.kill_workers(running, "the lease was not renewed in time, and its named actors did not pause");
     }
 
-    pub(super) fn kill_workers(&mut self, workers: BTreeSet<WorkerId>, why: &str) {
+    pub(in crate::controller) fn kill_workers(&mut self, workers: BTreeSet<WorkerId>, why: &str) {
         for worker in workers {
             let name = self.processes.workers.get(&worker).map_or("", |worker| &worker.name);
             warn!(%worker, name, "killing a worker: {why}");
