@@ -1,7 +1,7 @@
 //! Holds frames while their global name is looked up, or while its actor starts or restarts.
 //!
 //! - **H-1.** The order within each flow is preserved. Frames that earlier instances returned are released before new frames, and each flow
-//!   is sorted by sequence number, wherever its frames came from.
+//!   is sorted by sequence number, wherever its frames came from. Fences are released last.
 //! - **H-2.** At most [`HELD_BYTES`] plus one frame are held, each for at most [`HELD_FOR`]. Frames beyond either limit are returned.
 //! - **H-3.** A held frame is copied, so that it does not keep its whole read buffer allocated.
 //! - **H-4.** A queue waits for a missing predecessor only during the [`PREDECESSOR_WAIT`] after its first attempt at a release.
@@ -11,7 +11,7 @@ use bytes::BytesMut;
 use odeon_protocol::{
     Direct, Time,
     fast_hash::FastHash,
-    frame::{Header, Kind, kind_of},
+    frame::{Header, Kind, flags, kind_of},
     limits::{HELD_BYTES, HELD_FOR, LARGE_FRAME_BYTES},
     simulated::RandomState,
 };
@@ -47,6 +47,12 @@ pub(crate) struct HeldFrame {
     pub(crate) since: Time,
     /// Whether the frame starts the actor if it is not running.
     pub(crate) starts: bool,
+}
+
+impl HeldFrame {
+    fn is_fence(&self) -> bool {
+        Header::read(&self.frame).is_ok_and(|(header, _)| header.has(flags::FENCE))
+    }
 }
 
 /// What the caller has to do after it has put a frame on hold.
@@ -185,7 +191,11 @@ impl Holds {
     /// Removes and returns all frames held for the name, in delivery order.
     pub(crate) fn release(&mut self, name: &str) -> Vec<HeldFrame> {
         let Some(queue) = self.names.remove(name) else { return Vec::new() };
-        let released = sort_by_sequence(queue.returned.into_iter().chain(queue.fresh).collect());
+        // Fences are sorted separately. A returned fence would otherwise give its early position to the first message of its flow, which
+        // would then overtake the sender's earlier lanes.
+        let (fences, others) = queue.returned.into_iter().chain(queue.fresh).partition(HeldFrame::is_fence);
+        let mut released = sort_by_sequence(others);
+        released.extend(sort_by_sequence(fences));
         self.bytes -= released.iter().map(|held| held.frame.len()).sum::<usize>();
         released
     }
@@ -273,7 +283,7 @@ fn sort_by_sequence(held: Vec<HeldFrame>) -> Vec<HeldFrame> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use odeon_protocol::frame::Frame;
+    use odeon_protocol::frame::{FLOW_ORDER_BITS, Frame};
     use std::time::Duration;
 
     #[derive(Clone, Copy)]
@@ -343,6 +353,25 @@ mod tests {
             |held: &HeldFrame| Header::read(&held.frame).map(|(header, _)| (header.flow, header.sequence)).unwrap();
         let released: Vec<_> = holds.release("n").iter().map(header).collect();
         assert_eq!(released, [(7, u32::MAX), (8, 5), (7, 0), (7, 1), (0, 3), (0, 2)]);
+    }
+
+    #[test]
+    fn returned_fences_do_not_reorder_the_lanes_of_a_sender() {
+        const FIRST: u32 = 7;
+        const SECOND: u32 = FIRST | (1 << FLOW_ORDER_BITS);
+        let messages = [(FIRST, 0), (FIRST, 1), (SECOND, 0), (SECOND, 1)];
+        let fences = [(SECOND, 2), (FIRST, 2)];
+        let mut holds = Holds::default();
+        for (numbers, flags, arrival) in [(&messages[..], 0, FRESH), (&fences[..], flags::FENCE, BACK)] {
+            for &(flow, sequence) in numbers {
+                let frame = Frame::new(Header { flow, sequence, flags, ..Header::new(Kind::Tell) }, &[], b"");
+                hold(&mut holds, "n", frame.bytes(), arrival, Time::ZERO).unwrap();
+            }
+        }
+        let header =
+            |held: &HeldFrame| Header::read(&held.frame).map(|(header, _)| (header.flow, header.sequence)).unwrap();
+        let released: Vec<_> = holds.release("n").iter().map(header).collect();
+        assert_eq!(released, [&messages[..], &fences[..]].concat());
     }
 
     #[test]
