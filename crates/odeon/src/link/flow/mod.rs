@@ -24,6 +24,7 @@
 //! - **FL-5.** Waiting senders are woken when the window has room. All of them are woken when nothing is outstanding.
 //! - **FL-6.** Each sequence number has one outcome: settled, returned or lost. Later reports for it have no effect.
 //! - **FL-7.** Both sides count each message once, under its outcome ([`Counts`](odeon_protocol::Counts)). Barriers are not counted.
+//! - **FL-8.** If a flow closes while its messages may still arrive, the next flows to that receiver have the same ordering id.
 //!
 //! # Barriers
 //!
@@ -37,6 +38,7 @@
 //! A barrier may itself be lost with a second receiver, in which case it is sent again. If a barrier finds that the name belongs to a
 //! troupe (pool), it proves nothing. The agent itself reports which messages to a troupe are lost.
 
+mod doubts;
 mod receiver;
 mod sender;
 #[cfg(test)]

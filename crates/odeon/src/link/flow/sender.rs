@@ -1,6 +1,10 @@
 //! The sending side of flows: sequence numbers, windows and barriers.
 
-use super::{CurrentRoute, FlowNumbers, FlowRoute, Lane, SendStep, waiting::WaitingWakers};
+use super::{
+    CurrentRoute, FlowNumbers, FlowRoute, Lane, SendStep,
+    doubts::{FlowsInDoubt, ORDER_MASK, SlotSet, ids_from},
+    waiting::WaitingWakers,
+};
 use odeon_protocol::{
     Counts, Direct, Reason,
     fast_hash::FastHash,
@@ -54,6 +58,13 @@ pub(crate) enum SentEnd {
     Undone,
 }
 
+impl SentEnd {
+    /// Returns whether the messages may still be on their way to the receiver.
+    const fn may_still_arrive(self) -> bool {
+        matches!(self, Self::Unsettled | Self::Returned { doubtful: true, .. })
+    }
+}
+
 /// The effects of a report, which the caller has to act on.
 #[derive(Debug)]
 pub(crate) struct News<K> {
@@ -95,6 +106,10 @@ pub(super) struct SenderFlow<K> {
     has_grown: bool,
     /// Whether the flow has messages that are not small. It then keeps the initial window, which bounds its outstanding bytes.
     is_heavy: bool,
+    /// Whether a message has an outcome although it may still arrive (FL-8).
+    is_in_doubt: bool,
+    /// The earlier flows that were in doubt when this one opened.
+    follows: SlotSet,
     /// The approximate number of outstanding bytes.
     bytes: u64,
     route: FlowRoute,
@@ -203,6 +218,7 @@ pub(crate) struct Sending<K> {
     pub(super) flows: HashMap<u32, SenderFlow<K>, FastHash>,
     /// For each sender and receiver with extra lanes, the ordering id and the number of extra lanes. Usually empty.
     orders: HashMap<K, (u32, u32), FastHash>,
+    doubts: FlowsInDoubt<K>,
     /// The number of flows to each name. This avoids scanning thousands of flows to find out whether a name has any.
     named: HashMap<Arc<str>, u32>,
     /// The most recently used flow. It is cached because consecutive messages usually belong to the same flow.
@@ -224,6 +240,7 @@ impl<K: Lane> Sending<K> {
             ids: HashMap::default(),
             flows: HashMap::default(),
             orders: HashMap::default(),
+            doubts: FlowsInDoubt::new(),
             named: HashMap::new(),
             last: None,
             next_id: first,
@@ -307,7 +324,8 @@ impl<K: Lane> Sending<K> {
         if self.flows.len() >= self.limit {
             return None;
         }
-        let id = self.order(key) | key.lane() << FLOW_ORDER_BITS;
+        let is_alone = key.lane() == 0 && self.orders.is_empty() && self.doubts.is_empty();
+        let (id, follows) = if is_alone { (self.new_order(), SlotSet::default()) } else { self.id_in_order(key)? };
         let flow = SenderFlow {
             key: key.clone(),
             base: 0,
@@ -316,6 +334,8 @@ impl<K: Lane> Sending<K> {
             window: FLOW_FIRST_WINDOW,
             has_grown: false,
             is_heavy: false,
+            is_in_doubt: false,
+            follows,
             bytes: 0,
             route: now.route,
             opened: now.version,
@@ -332,31 +352,41 @@ impl<K: Lane> Sending<K> {
         Some(id)
     }
 
-    /// Returns the ordering id for a new flow. This is the id of its other lanes if any are open, and a new id otherwise.
-    fn order(&mut self, key: &K) -> u32 {
-        if key.lane() > 0 || !self.orders.is_empty() {
-            let order = self.order_of(key).unwrap_or_else(|| self.new_order());
-            if key.lane() > 0 {
-                self.orders.entry(key.first()).or_insert((order, 0)).1 += 1;
+    /// Allocates the id of a new flow, and returns it with the flows in doubt that it follows. The flow shares the ordering id of those
+    /// flows and of its open lanes.
+    fn id_in_order(&mut self, key: &K) -> Option<(u32, SlotSet)> {
+        let doubt = self.doubts.get(key);
+        let (preferred, follows) = match doubt {
+            Some(doubt) => (doubt.next_id(), doubt.flows),
+            None => {
+                let order = self.order_of(key).unwrap_or_else(|| self.new_order());
+                (order | key.lane() << FLOW_ORDER_BITS, SlotSet::default())
             }
-            return order;
+        };
+        let mut free = ids_from(preferred).filter(|id| !self.flows.contains_key(id));
+        let unused = free.clone().find(|id| !follows.has(*id));
+        let id = unused.or_else(|| free.next())?;
+        if doubt.is_some() {
+            self.doubts.opened(key, id);
         }
-        self.new_order()
+        if key.lane() > 0 {
+            self.orders.entry(key.first()).or_insert((id & ORDER_MASK, 0)).1 += 1;
+        }
+        Some((id, follows))
     }
 
     /// Returns the ordering id that the lanes of a flow share, or `None` if no lane is open.
     pub(crate) fn order_of(&self, key: &K) -> Option<u32> {
         let first = key.first();
-        self.orders.get(&first).map(|(order, _)| *order).or_else(|| self.ids.get(&first).copied())
+        self.orders.get(&first).map(|(order, _)| *order).or_else(|| self.ids.get(&first).map(|id| id & ORDER_MASK))
     }
 
     fn new_order(&mut self) -> u32 {
-        const MASK: u32 = (1 << FLOW_ORDER_BITS) - 1;
         let mut order = self.next_id;
         while order == 0 || self.flows.contains_key(&order) || self.orders.values().any(|(used, _)| *used == order) {
-            order = order.wrapping_add(self.stride) & MASK;
+            order = order.wrapping_add(self.stride) & ORDER_MASK;
         }
-        self.next_id = order.wrapping_add(self.stride) & MASK;
+        self.next_id = order.wrapping_add(self.stride) & ORDER_MASK;
         order
     }
 
@@ -401,6 +431,10 @@ impl<K: Lane> Sending<K> {
             let freed = flow.bytes * u64::from(ended) / u64::from(before.max(ended));
             flow.bytes -= freed;
             self.bytes -= freed;
+            flow.is_in_doubt |= end.may_still_arrive();
+            if !flow.follows.is_empty() && end == SentEnd::Settled {
+                self.doubts.remove(&flow.key, mem::take(&mut flow.follows));
+            }
         }
         count_ends(&mut self.counts, end, u64::from(ended));
         let mut news = News { ended, ..News::default() };
@@ -469,6 +503,9 @@ impl<K: Lane> Sending<K> {
         self.bytes -= flow.bytes;
         self.last.take_if(|(_, last)| *last == id);
         self.ids.remove(&flow.key);
+        if flow.is_in_doubt {
+            self.doubts.add(&flow.key, id);
+        }
         if flow.key.lane() > 0 {
             let first = flow.key.first();
             if let Some((_, beside)) = self.orders.get_mut(&first) {
@@ -567,6 +604,7 @@ impl<K: Lane> Sending<K> {
         self.bytes = 0;
         self.ids.clear();
         self.orders.clear();
+        self.doubts = FlowsInDoubt::new();
         self.named.clear();
         let flows = mem::take(&mut self.flows).into_values();
         flows.flat_map(|mut flow| flow.take_waiting()).collect()

@@ -217,6 +217,43 @@ fn parallel_flows_share_an_ordering_id_while_any_is_open() {
 }
 
 #[test]
+fn flows_keep_the_ordering_id_of_messages_in_doubt_until_one_is_settled() {
+    for doubt in [SentEnd::Returned { reason: Reason::Unreachable, doubtful: true }, SentEnd::Unsettled] {
+        let mut sending = Sending::new(3, 16);
+        let first = go(sending.send(&"k", AGENT)).flow;
+        sending.end(first, 0, 1, doubt);
+        assert_eq!(sending.len(), 0);
+        // The host stays unreachable for more flows than there are ids.
+        for _ in 0..2 * LANES_MAX {
+            let flow = go(sending.send(&"k", AGENT)).flow;
+            assert_eq!(flow & doubts::ORDER_MASK, first);
+            assert_eq!(sending.settled(first, 0, 1).ended, 0, "a late report is not for this flow");
+            sending.returned(flow, 0);
+        }
+        assert_ne!(go(sending.send(&"other", AGENT)).flow & doubts::ORDER_MASK, first);
+        let last = go(sending.send(&"k", AGENT)).flow;
+        assert_eq!(sending.order_of(&"k"), Some(first));
+        sending.settled(last, 0, 1);
+        assert_ne!(go(sending.send(&"k", AGENT)).flow & doubts::ORDER_MASK, first);
+    }
+}
+
+#[test]
+fn lanes_that_follow_a_lane_in_doubt_have_their_own_ids() {
+    let mut sending = Sending::new(3, 16);
+    let [first, beside] = [0, 1].map(|lane| go(sending.send(&('a', lane), AGENT)).flow);
+    sending.settled(first, 0, 1);
+    sending.end(beside, 0, 1, SentEnd::Unsettled);
+    let next = go(sending.send(&('a', 0), AGENT)).flow;
+    go(sending.send(&('a', 0), AGENT));
+    sending.settled(next, 0, 1);
+    let lanes = Vec::from_iter((1..=LANES_MAX).map(|lane| go(sending.send(&('a', lane), AGENT)).flow));
+    assert!(next != beside && next & doubts::ORDER_MASK == first);
+    assert!(lanes.iter().all(|flow| flow & doubts::ORDER_MASK == first));
+    assert_eq!(sending.len(), lanes.len() + 1);
+}
+
+#[test]
 fn large_messages_wait_for_one_another_within_their_flow() {
     let mut sending = Sending::new(1, 1);
     let large = |sending: &mut Sending<_>, key, bytes| {
