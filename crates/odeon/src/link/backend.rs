@@ -1,6 +1,6 @@
 //! Implements the traits of `Backend` for the link. The core reaches other processes through them.
 
-use super::{Link, LinkState, check_size, names::Lookup};
+use super::{Link, LinkState, check_size, names::Lookup, sending::SendTurn};
 use crate::{
     data::{traceback::TracedFailure, wire},
     error::Error,
@@ -38,7 +38,10 @@ pub(crate) struct LinkBackend(pub(crate) Arc<Link>);
 
 impl Messaging for LinkBackend {
     fn send(&self, message: OutgoingMessage<'_>, waker: Option<&Waker>) -> SendOutcome {
-        self.0.send_out(message, waker, false)
+        match message.to.name() {
+            Some(name) if message.force || self.0.backlogs.is_used() => self.0.send_behind_backlog(name, message, waker),
+            _ => self.0.send_out(message, waker, SendTurn::First),
+        }
     }
 
     fn answer(&self, answer: OutgoingAnswer) {
@@ -74,7 +77,7 @@ impl Messaging for LinkBackend {
     }
 
     fn has_outstanding(&self, sender: Serial) -> bool {
-        self.0.shard_of_sender(sender).lock().has_flow(|key| key.from == sender)
+        self.0.backlogs.has_from(sender) || self.0.shard_of_sender(sender).lock().has_flow(|key| key.from == sender)
     }
 
     fn pending_asks(&self) -> Vec<Arc<dyn AnySlot>> {
@@ -338,6 +341,7 @@ impl Agent for LinkBackend {
     }
 
     fn closed(&self) {
+        self.0.flush_backlogs();
         self.0.receiving.report();
         self.0.send_counts();
         self.0.send_unsaved();
@@ -401,12 +405,7 @@ impl Link {
                 let Some(to) = name.or(troupe.map(Address::Troupe)) else {
                     return head.system.give_back(head.address(), envelope, why);
                 };
-                let message = OutgoingMessage { system: &head.system, to: &to, envelope, force: true };
-                match self.send_out(message, None, true) {
-                    SendOutcome::Accepted => {}
-                    SendOutcome::Full(envelope) => head.system.give_back(to, envelope, why),
-                    SendOutcome::Refused(error, envelope) => head.system.give_back(to, envelope, &error),
-                }
+                self.send_left_over(&head.system, to, envelope, Some(why));
             }
         }
     }

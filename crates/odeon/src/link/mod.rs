@@ -8,6 +8,7 @@
 //! | `system` | starts the system after the handshake |
 //! | `thread` | the link's own thread, which writes frames and sends delayed reports |
 //! | `sending` | outgoing messages |
+//! | `backlog` | forwarded messages that wait for their flow |
 //! | `reading` | the thread that reads the link and runs the first ready actors |
 //! | `receiving` | incoming flows and their settlement reports |
 //! | `incoming` | dispatches incoming frames |
@@ -30,11 +31,12 @@
 //! under a lock and woken after it is released.
 //!
 //! The exception is the `writing` lock of each shard. It is held while a message is serialized, and it is taken before all other locks
-//! when a receiver is lost.
+//! when a receiver is lost. The lock `taking` of the backlogs is held around that.
 
 mod activity;
 pub(crate) mod asks;
 pub(crate) mod backend;
+mod backlog;
 mod chain;
 mod control;
 mod counts;
@@ -138,6 +140,7 @@ pub(crate) struct Link {
     me: Direct,
     outbox: Outbox,
     sending: Vec<FlowShard>,
+    backlogs: backlog::Backlogs,
     names: RwLock<NameCache>,
     asks: PendingAsks,
     receiving: Receiving,
@@ -182,6 +185,7 @@ impl Link {
             me,
             outbox: Outbox::default(),
             sending: (0..SHARDS).map(FlowShard::new).collect(),
+            backlogs: backlog::Backlogs::default(),
             names: RwLock::default(),
             asks: PendingAsks::default(),
             receiving: Receiving::default(),
@@ -257,9 +261,9 @@ impl Link {
         sent.chain(self.receiving.described()).collect()
     }
 
-    /// Returns the number of outgoing flows, incoming flows and incoming asks without a reply. It is zero once everything is settled.
+    /// Returns the number of outgoing flows, backlogs, incoming flows and incoming asks without a reply. It is zero once everything is settled.
     pub(crate) fn flows(&self) -> usize {
-        self.sending.iter().map(|shard| shard.lock().len()).sum::<usize>() + self.receiving.len()
+        self.sending.iter().map(|shard| shard.lock().len()).sum::<usize>() + self.backlogs.len() + self.receiving.len()
     }
 
     fn system(&self) -> Option<Arc<SystemInner>> {

@@ -92,22 +92,56 @@ impl<'a> Deref for MessageExtensions<'a> {
 }
 
 /// The identity of a message's sender.
-struct FlowSender {
+#[derive(Clone)]
+pub(super) struct FlowSender {
     place: Direct,
     epoch: u64,
     name: Option<Arc<str>>,
 }
 
+/// The occasion on which a message is sent.
+#[derive(Clone, Copy)]
+pub(super) enum SendTurn<'a> {
+    /// Its sender is sending it now.
+    First,
+    /// This sender has forwarded it earlier, and it has waited in a backlog.
+    Backlog(&'a FlowSender),
+    /// Its receiver or its process is stopping, so it cannot wait for room.
+    LeftOver,
+}
+
 impl Link {
-    /// Sends a message to another process. `left_over` marks a message that a stopping actor did not handle, which never waits for room.
+    /// Sends a message that cannot wait, or returns it to its sender. `why` replaces the error for a lack of room.
+    pub(super) fn send_left_over(
+        self: &Arc<Self>,
+        system: &Arc<SystemInner>,
+        to: Address,
+        envelope: Envelope,
+        why: Option<&Error>,
+    ) {
+        let message = OutgoingMessage { system, to: &to, envelope, force: true };
+        match self.send_out(message, None, SendTurn::LeftOver) {
+            SendOutcome::Accepted => {}
+            SendOutcome::Full(envelope) => {
+                let error = why.cloned().unwrap_or_else(|| Error::Full(to.to_string()));
+                system.give_back(to, envelope, &error);
+            }
+            SendOutcome::Refused(error, envelope) => system.give_back(to, envelope, &error),
+        }
+    }
+
+    /// Sends a message to another process.
     pub(super) fn send_out(
         self: &Arc<Self>,
         message: OutgoingMessage<'_>,
         waker: Option<&Waker>,
-        left_over: bool,
+        turn: SendTurn<'_>,
     ) -> SendOutcome {
         let OutgoingMessage { system, to, mut envelope, force } = message;
-        let always = left_over || force && envelope.table().is_ask;
+        let left_over = matches!(turn, SendTurn::LeftOver);
+        // A forwarded message to a name waits in a backlog instead.
+        let uses_lanes = left_over || force && to.name().is_none();
+        let always = left_over || uses_lanes && envelope.table().is_ask;
         loop {
             if let Err(error) = self.check() {
                 return SendOutcome::Refused(error, envelope);
@@ -118,11 +152,14 @@ impl Link {
                 SendWay::Wait => return SendOutcome::Full(envelope),
                 SendWay::Here(serial) => return deliver_here(system, serial, to, envelope),
             };
-            let sender = self.sender(system, &envelope.origin);
+            let sender = match turn {
+                SendTurn::Backlog(sender) => sender.clone(),
+                SendTurn::First | SendTurn::LeftOver => self.sender(system, &envelope.origin),
+            };
             let mut key = FlowKey { from: sender.place.serial, to: target, lane: 0 };
             // The lock is recursive, because serializing a message may itself send a message.
             let _writing = self.shard_of_sender(key.from).writing.read();
-            let step = self.number(&mut key, now, force);
+            let step = self.number(&mut key, now, uses_lanes);
             let numbers = match step {
                 SendStep::Go(numbers) => numbers,
                 SendStep::Wait | SendStep::TooMany if always => beside(now.route),
@@ -232,14 +269,15 @@ impl Link {
     }
 
     /// Returns whether messages from this process to a name are outstanding in another process.
-    pub(super) fn is_in_flight_to(&self, name: &str) -> bool {
-        self.sending.iter().any(|shard| shard.lock().has_flow_to(name))
+    pub(super) fn is_in_flight_to(&self, name: &Arc<str>) -> bool {
+        self.backlogs.has_to(name) || self.sending.iter().any(|shard| shard.lock().has_flow_to(name))
     }
 
     /// Returns whether messages from one sender to a name are outstanding. If so, `waker` is woken once they are finished.
     pub(super) fn is_in_flight_from(&self, from: Option<Serial>, name: &Arc<str>, waker: Option<&Waker>) -> bool {
         let first = FlowKey { from: from.unwrap_or(self.me.serial), to: FlowTarget::Name(name.clone()), lane: 0 };
-        self.wait_in(first.from, |sending| sending.wait_for_all(&first, waker, clock::coarse()))
+        self.backlogs.wait(first.from, name, waker)
+            || self.wait_in(first.from, |sending| sending.wait_for_all(&first, waker, clock::coarse()))
     }
 
     /// Returns the current sender and the ordering id of its flow to `to`. The id is 0 if there is no such flow.
@@ -257,12 +295,12 @@ impl Link {
 
     /// Allocates a sequence number for a message. A message that must not wait moves to the next lane if its lane is full.
     #[inline(always)]
-    fn number(&self, key: &mut FlowKey, now: CurrentRoute, force: bool) -> SendStep {
+    fn number(&self, key: &mut FlowKey, now: CurrentRoute, uses_lanes: bool) -> SendStep {
         let mut sending = self.shard_of_sender(key.from).lock();
         loop {
-            let step = if force { sending.send_at_once(key, now) } else { sending.send(key, now) };
+            let step = if uses_lanes { sending.send_at_once(key, now) } else { sending.send(key, now) };
             match step {
-                SendStep::Wait if force && key.lane < LANES_MAX => key.lane += 1,
+                SendStep::Wait if uses_lanes && key.lane < LANES_MAX => key.lane += 1,
                 step => return step,
             }
         }
@@ -301,7 +339,7 @@ impl Link {
     }
 
     #[inline(always)]
-    fn sender(&self, system: &Arc<SystemInner>, origin: &MessageOrigin) -> FlowSender {
+    pub(super) fn sender(&self, system: &Arc<SystemInner>, origin: &MessageOrigin) -> FlowSender {
         let backend = || FlowSender { place: self.me, epoch: 0, name: None };
         let MessageOrigin::Local(sender) = origin else { return backend() };
         if self.is_followed.load(Ordering::Relaxed) && !system.is_mine(system.place(sender.serial())) {

@@ -133,7 +133,7 @@ pub(crate) enum SendStep {
 pub(crate) struct FlowKey {
     pub(crate) from: Serial,
     pub(crate) to: FlowTarget,
-    /// Normally 0. Messages that must not wait use a higher lane while the initial window is full, up to [`LANES_MAX`].
+    /// Normally 0. Messages that must not wait and have no backlog use a higher lane while the initial window is full.
     pub(crate) lane: u32,
 }
 

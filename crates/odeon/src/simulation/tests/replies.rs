@@ -128,9 +128,42 @@ async fn forwarded_messages_do_not_overtake_the_unhandled_ones_of_a_stopping_act
             scope.spawn(|| (1000..2000).for_each(forward));
             process.run();
         });
+        process.system().inner.backend().closed();
         let numbers = sent(&process, Kind::Tell).into_iter().map(|frame| postcard::from_bytes(&frame.body()));
         assert!(numbers.map(Result::<u32, _>::unwrap).eq(0..2000));
     }
+}
+
+#[tokio::test]
+async fn forwarded_messages_wait_for_those_at_the_former_address_of_a_name() {
+    let (process, _) = with_named();
+    let receive = |frame: Frame| process.take(vec![BytesMut::from(&frame.bytes()[..])]);
+    let place = |node| Direct { node: NodeId(node), boot: Boot(1), serial: Serial(1) };
+    let move_to = |node| {
+        let resolved = FromAgent::Resolved { name: "test.named/far".into(), place: place(node), epoch: node };
+        receive(Frame::new(Header::new(Kind::Control), &[], &encode(&resolved)));
+    };
+    let named = process.system().named::<Named>("far");
+    let forward = |number| {
+        let envelope = Envelope::tell::<Named, _>(Number(number), MessageOrigin::of(None, true));
+        assert!(named.raw().push(envelope, true, None).is_ok());
+    };
+    move_to(2);
+    forward(0);
+    let first = sent(&process, Kind::Tell).remove(0).header;
+    move_to(3);
+    (1..4).for_each(forward);
+    yield_now().await;
+    assert!(sent(&process, Kind::Tell).is_empty() && named.try_tell(Number(4)).is_err());
+
+    let reason = Extension::Reason { reason: odeon_protocol::Reason::Full, text: "" };
+    receive(Frame::new(Header { kind: Kind::Returned, to: first.from, from: first.to, ..first }, &[reason], &[0]));
+    assert!(named.try_tell(Number(4)).is_err(), "a tell stays behind the backlog");
+    yield_now().await;
+    named.try_tell(Number(4)).unwrap();
+    let later = sent(&process, Kind::Tell);
+    let later = later.iter().map(|frame| (frame.header.to, postcard::from_bytes::<u32>(&frame.body()).unwrap()));
+    assert!(later.eq((1..5).map(|number| (place(3), number))));
 }
 
 /// The next instance replies to the ask. An HTTP client cannot read another codec, and does not wait beyond its original deadline.

@@ -33,6 +33,8 @@ pub(in crate::convention) struct SendPlan {
     pub(in crate::convention) ask_every: Option<u64>,
     /// One in this many messages is large.
     pub(in crate::convention) large_every: Option<u64>,
+    /// Whether the sender forwards its tells, which never waits.
+    pub(in crate::convention) forwards: bool,
 }
 
 /// The length of a sender's pause.
@@ -78,6 +80,8 @@ impl Sender {
         let message = Numbered { id: self.latest, by: self.id, takes: self.plan.takes, padding: self.padding() };
         if self.is_due(self.plan.ask_every) {
             self.ask(message).await;
+        } else if self.plan.forwards {
+            self.forward(message, ctx);
         } else {
             self.tell(message).await;
         }
@@ -90,7 +94,9 @@ impl Sender {
             stage::saw(StageEvent::Returned { id: message.id, why });
         } else if !back.is::<Numbered>() && !back.is::<SendNext>() {
             // A message that is returned without its body was consumed by its handler, so it counts as handled.
-            stage::saw(StageEvent::Lost { by: self.id, to: self.plan.key, count: back.count(), since: self.latest });
+            // A report says nothing about the forwarded messages that are still in the backlog.
+            let since = if self.plan.forwards { 0 } else { self.latest };
+            stage::saw(StageEvent::Lost { by: self.id, to: self.plan.key, count: back.count(), since });
         }
     }
 }
@@ -119,6 +125,13 @@ impl Sender {
             Ok(()) => StageEvent::Accepted { id, at: stage::number() },
             Err(failed) => StageEvent::Returned { id, why: (failed.error.may_have_run(), failed.error.to_string()) },
         });
+    }
+
+    fn forward(&self, message: Numbered, ctx: &mut Context<Self>) {
+        let id = message.id;
+        stage::saw(StageEvent::Tells { id, by: self.id, to: self.plan.key, holding: None });
+        let _: Forwarded = ctx.forward(&self.receiver, message);
+        stage::saw(StageEvent::Accepted { id, at: stage::number() });
     }
 
     async fn ask(&self, message: Numbered) {

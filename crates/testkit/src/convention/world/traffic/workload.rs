@@ -59,6 +59,7 @@ impl ConventionWorld {
             pause_every: self.random.chance(20).then(|| 30 + self.random.below(100)),
             ask_every: self.random.chance(30).then(|| 2 + self.random.below(9)),
             large_every: self.random.chance(30).then(|| 10 + self.random.below(60)),
+            forwards: self.random.chance(25),
         }
     }
 
