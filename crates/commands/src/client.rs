@@ -74,6 +74,10 @@ impl AgentClient {
         parse_json(&self.admin.admin(serialize(&command)?).await.map_err(command_failure)?)
     }
 
+    pub(crate) async fn read_backup(&self, stream: u64) -> Result<odeon_protocol::api::BackupPart, CommandFailure> {
+        self.admin.read_backup(stream).await.map_err(command_failure)
+    }
+
     /// Does the same as [`Self::call_json`] for an intervention, which the actor may refuse.
     pub(crate) async fn intervene(&self, request: request::Intervene) -> Result<Value, CommandFailure> {
         let reply = self.admin.admin(serialize(&request.into_command())?).await;

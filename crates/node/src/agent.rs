@@ -310,6 +310,15 @@ impl Agent {
         answer.await.unwrap_or_else(|_| Err(Refusal::new(Reason::Unreachable, "the agent has stopped")))
     }
 
+    /// Stores an executable, and returns the id of the upload for a request to deploy it.
+    ///
+    /// # Errors
+    /// Returns a `Refusal` if this host may not deploy, or cannot store the file.
+    pub async fn upload(&self, executable: Vec<u8>) -> Result<u32, Refusal> {
+        let answer = self.handle.controller.upload(None, executable.into());
+        answer.await.unwrap_or_else(|_| Err(Refusal::new(Reason::Unreachable, "the agent has stopped")))
+    }
+
     /// Opens a link for a client that runs in this process.
     #[must_use]
     pub fn connect(&self) -> Socket {

@@ -19,7 +19,7 @@ pub enum Access {
 }
 
 impl Access {
-    /// Returns the access that a control message needs. An operator request also declares its own.
+    /// Returns the access that a control message needs. An operator request or a transfer also checks its own.
     #[must_use]
     pub const fn for_message(message: &ToAgent) -> Self {
         use ToAgent as To;
@@ -27,7 +27,7 @@ impl Access {
             To::Create { .. } | To::Find { .. } | To::End { .. } | To::Admin { .. } | To::Lease { .. } => Self::Client,
             To::Subscribe { .. } | To::Unsubscribe(_) | To::WatchHosts | To::ListenDeadLetters { .. } => Self::Client,
             To::Shapes(_) | To::FindShape { .. } | To::DeadLetter(_) | To::Counts(_) | To::Load { .. } => Self::Client,
-            To::Leaving | To::Stopped => Self::Client,
+            To::Leaving | To::Stopped | To::Upload { .. } | To::ReadBackup { .. } => Self::Client,
             _ => Self::Local,
         }
     }

@@ -20,6 +20,7 @@ pub use actors::{MessageInfo, OnStop, Placed, Policy, Restart, Spec, Start, Trou
 
 use crate::{
     address::{Address, Direct},
+    api::BackupPart,
     counts::Counts,
     dead_letter::DeadLetter,
     deployment::{StateTrial, WorkerDescription},
@@ -261,6 +262,22 @@ pub enum ToAgent {
         /// One result for each state.
         trials: Vec<StateTrial>,
     },
+    /// The next bytes of an executable that is to be deployed. Answered by [`FromAgent::Uploaded`].
+    Upload {
+        /// Echoed in the reply.
+        request: u64,
+        /// The id from the reply to the first part, or `None` for the first part itself.
+        upload: Option<u32>,
+        /// The bytes.
+        bytes: StateBytes,
+    },
+    /// Fetch the next part of a backup. Answered by [`FromAgent::BackupRead`].
+    ReadBackup {
+        /// Echoed in the reply.
+        request: u64,
+        /// The reply to [`StreamBackup`](crate::api::request::StreamBackup).
+        stream: u64,
+    },
 }
 
 /// A control message from an agent to a worker or client.
@@ -469,6 +486,20 @@ pub enum FromAgent {
         type_name: String,
         /// The states.
         states: Vec<StateBytes>,
+    },
+    /// The answer to [`ToAgent::Upload`].
+    Uploaded {
+        /// Copied from the request.
+        request: u64,
+        /// The id of the upload.
+        result: Result<u32, Refusal>,
+    },
+    /// The answer to [`ToAgent::ReadBackup`].
+    BackupRead {
+        /// Copied from the request.
+        request: u64,
+        /// The part.
+        result: Result<BackupPart, Refusal>,
     },
 }
 

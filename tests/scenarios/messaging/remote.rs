@@ -144,6 +144,8 @@ fn each_role_has_exactly_its_documented_rights() {
         let refusal = cluster.run(admin.admin(format!(r#"{{"command": {request}}}"#))).unwrap_err();
         assert!(refusal.text.ends_with("is not permitted"), "{request}: {refusal}");
     }
+    let refusal = cluster.run(admin.read_backup(1)).unwrap_err();
+    assert!(refusal.text.ends_with("is not permitted"), "{refusal}");
 }
 
 #[test]

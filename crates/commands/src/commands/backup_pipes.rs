@@ -3,10 +3,7 @@
 use super::backup::BackupOptions;
 use crate::{client::AgentClient, failure::CommandFailure, signals};
 use odeon_node::{identity, recovery::BackupError};
-use odeon_protocol::{
-    api::{BackupPart, BackupReport, request},
-    state::unhex,
-};
+use odeon_protocol::api::{BackupPart, BackupReport, request};
 use std::{
     fs,
     io::{self, IsTerminal, Write},
@@ -64,11 +61,8 @@ async fn fetch(
     let BackupOptions { without_states, without_quorum, .. } = options;
     let stream = client.call(request::StreamBackup { without_states, without_quorum }).await?;
     loop {
-        match client.call(request::ReadBackup { stream }).await? {
-            BackupPart::Bytes(text) => {
-                let bytes = unhex(&text).ok_or_else(|| io::Error::other("the agent sent an invalid reply"));
-                bytes.and_then(|bytes| output.write_all(&bytes)).map_err(failed)?;
-            }
+        match client.read_backup(stream).await? {
+            BackupPart::Bytes(bytes) => output.write_all(&bytes.0).map_err(failed)?,
             BackupPart::End(report) => return output.flush().map(|()| report).map_err(failed),
         }
     }

@@ -7,6 +7,7 @@ mod cluster;
 mod lists;
 mod monitoring;
 mod states;
+pub(super) mod transfers;
 mod workers;
 
 use super::Controller;

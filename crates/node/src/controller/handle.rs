@@ -1,12 +1,13 @@
 //! The interface through which the rest of the agent reaches the controller.
 
-use super::{Controller, ControllerEvent, Placement, creation_reply::undo_creation, enqueue};
+use super::{Controller, ControllerEvent, Placement, admin::transfers, creation_reply::undo_creation, enqueue};
 use crate::workers::WorkerEvent;
 use odeon_cluster::capability;
 use odeon_protocol::{
     api::Status,
     control::{Refusal, Spec},
     operator::OperatorCommand,
+    state::StateBytes,
 };
 use odeon_router::RouterEvent;
 use odeon_sys::queue::{Queue, Sender};
@@ -45,6 +46,13 @@ impl ControllerHandle {
                 Box::new(|done| drop(reply.send(done))),
             )
         });
+        result
+    }
+
+    /// Appends a part to the upload of an executable, and returns the upload's id.
+    pub(crate) fn upload(&self, upload: Option<u32>, bytes: StateBytes) -> Pending<u32> {
+        let (reply, result) = oneshot::channel();
+        self.run(move |controller| transfers::upload(controller, upload, bytes, Box::new(|id| drop(reply.send(id)))));
         result
     }
 

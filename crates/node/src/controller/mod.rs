@@ -64,6 +64,7 @@ mod unfit;
 mod unsaved;
 mod watch;
 
+use admin::transfers::Transfer;
 use crate::{
     config::AgentConfig,
     dead_letters::DeadLetterHub,
@@ -407,6 +408,10 @@ impl Controller {
             ToAgent::ChildEnded { parent, child, cause } => self.child_exited(parent, child, cause),
             ToAgent::End { target, kill, sender, flow } => self.end_behind(sender, flow, &target, kill),
             ToAgent::Admin { request, json } => self.on_admin(process, request, &json),
+            ToAgent::Upload { request, upload, bytes } => {
+                Transfer { controller: self, process, request }.upload(upload, bytes)
+            }
+            ToAgent::ReadBackup { request, stream } => Transfer { controller: self, process, request }.read_backup(stream),
             ToAgent::Capabilities(capabilities) => self.on_capabilities(process, capabilities),
             ToAgent::Load { actors, waiting } => self.processes.load_reported(process, actors, waiting),
             ToAgent::Counts(counts) => self.processes.counts_reported(process, &counts),

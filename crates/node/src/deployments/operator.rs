@@ -10,13 +10,13 @@ use odeon_cluster::{
 use odeon_convention::ConventionHandle;
 use odeon_protocol::{
     Reason,
-    api::{DeployReply, DeploymentHost, UndeployReply, UploadReply},
+    api::{DeployReply, DeploymentHost, UndeployReply},
     control::Refusal,
     deployment::{DeployRequest, DeployStep, RolloutRecord},
     erase::CollectTree,
     order::{PlannedStop, StopScope},
     rollout::{RolloutStep, RolloutTerms},
-    state::unhex,
+    state::StateBytes,
 };
 use odeon_sys::clock::unix_now;
 use std::time::Duration;
@@ -42,12 +42,9 @@ impl Operator {
         if self.convention.directory(is_voter) { Ok(()) } else { Err(Refusal::new(Reason::NoHost, text)) }
     }
 
-    pub(crate) async fn upload(self, upload: Option<u32>, bytes: String) -> Result<UploadReply, Refusal> {
+    pub(crate) async fn upload(self, upload: Option<u32>, bytes: StateBytes) -> Result<u32, Refusal> {
         self.check_role()?;
-        let bytes =
-            unhex(&bytes).ok_or_else(|| Refusal::new(Reason::Protocol, "the upload is not a hexadecimal string"))?;
-        let upload = self.builds.append(upload, bytes.into()).await?;
-        Ok(UploadReply { upload })
+        Ok(self.builds.append(upload, bytes).await?)
     }
 
     pub(crate) async fn undeploy(self, name: String) -> Result<UndeployReply, Refusal> {

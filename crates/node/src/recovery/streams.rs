@@ -4,7 +4,6 @@ use odeon_protocol::{
     Reason,
     api::{BackupPart, BackupReport},
     control::Refusal,
-    state::hex,
 };
 use parking_lot::Mutex;
 use std::{collections::BTreeMap, pin::pin, sync::Arc, time::Duration};
@@ -33,7 +32,8 @@ fn abandoned() -> Refusal {
 impl BackupSender {
     pub(super) async fn send(&self, bytes: &[u8]) -> Result<(), Refusal> {
         for part in bytes.chunks(PART_BYTES) {
-            self.0.send_timeout(Ok(BackupPart::Bytes(hex(part))), READER_TIMEOUT).await.map_err(|_| abandoned())?;
+            let part = BackupPart::Bytes(part.to_vec().into());
+            self.0.send_timeout(Ok(part), READER_TIMEOUT).await.map_err(|_| abandoned())?;
         }
         Ok(())
     }

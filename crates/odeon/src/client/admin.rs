@@ -4,6 +4,7 @@ use crate::link::handshake::{handshake, hello};
 pub use odeon_protocol::Failure;
 use odeon_protocol::{
     Address, Direct, Reason,
+    api::BackupPart,
     control::{FromAgent, Placed, Role, Spec, ToAgent, Welcome},
 };
 use odeon_transport::{
@@ -85,6 +86,15 @@ impl Admin {
     pub async fn admin_without_deadline(&self, json: String) -> Result<String, Failure> {
         const A_YEAR: Duration = Duration::from_secs(365 * 24 * 3600);
         self.operate(json, A_YEAR).await
+    }
+
+    /// Fetches the next part of a backup's stream.
+    #[doc(hidden)]
+    pub async fn read_backup(&self, stream: u64) -> Result<BackupPart, Failure> {
+        match self.client.request(|request| ToAgent::ReadBackup { request, stream }, HANGS).await? {
+            FromAgent::BackupRead { result, .. } => Ok(result?),
+            _ => Err(mismatch()),
+        }
     }
 
     async fn operate(&self, json: String, wait: Duration) -> Result<String, Failure> {

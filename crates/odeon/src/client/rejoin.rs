@@ -214,6 +214,7 @@ impl Agent for Rejoining {
         fn close(&self) -> BoxFuture<'static, ()>;
         fn closed(&self);
         fn operate(&self, command: &OperatorCommand) -> BoxFuture<'static, Result<String, Refusal>>;
+        fn upload(&self, upload: Option<u32>, bytes: StateBytes) -> BoxFuture<'static, Result<u32, Refusal>>;
         fn change_capability(&self, key: String, value: Option<Value>) -> BoxFuture<'static, Result<(), Refusal>>;
     }
 

@@ -366,6 +366,16 @@ impl Agent for LinkBackend {
         })
     }
 
+    fn upload(&self, upload: Option<u32>, bytes: StateBytes) -> BoxFuture<'static, Result<u32, Refusal>> {
+        let answer = self.0.request(|request| ToAgent::Upload { request, upload, bytes });
+        Box::pin(async move {
+            match answer.await? {
+                FromAgent::Uploaded { result, .. } => result,
+                _ => Err(unexpected_response()),
+            }
+        })
+    }
+
     fn change_capability(&self, key: String, value: Option<Value>) -> BoxFuture<'static, Result<(), Refusal>> {
         let (set, unset) = match value {
             Some(value) => (vec![format!("{key}={value}")], Vec::new()),

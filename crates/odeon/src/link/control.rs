@@ -149,6 +149,7 @@ impl Link {
             | FromAgent::Pages { request, .. }
             | FromAgent::Sealed { request }
             | FromAgent::Subscribed { request, .. }
+            | FromAgent::Uploaded { request, .. }
             | FromAgent::Admin { request, .. } => self.answered_request(request, message),
             FromAgent::StateLoaded { request, .. } => self.answered_request(request, message),
             FromAgent::StateSaved { request, result } => {

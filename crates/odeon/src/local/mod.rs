@@ -467,6 +467,10 @@ impl States for LocalSystem {
     }
 }
 
+fn needs_an_agent() -> Refusal {
+    Refusal::new(Reason::Unsupported, "this operation requires an agent, but the program is running standalone")
+}
+
 impl Agent for LocalSystem {
     fn lease(&self) {
         if let Ok(system) = self.system() {
@@ -491,8 +495,11 @@ impl Agent for LocalSystem {
     }
 
     fn operate(&self, _: &OperatorCommand) -> BoxFuture<'static, Result<String, Refusal>> {
-        let text = "this operation requires an agent, but the program is running standalone".to_owned();
-        Box::pin(ready(Err(Refusal { reason: Reason::Unsupported, text })))
+        Box::pin(ready(Err(needs_an_agent())))
+    }
+
+    fn upload(&self, _: Option<u32>, _: StateBytes) -> BoxFuture<'static, Result<u32, Refusal>> {
+        Box::pin(ready(Err(needs_an_agent())))
     }
 
     fn change_capability(&self, key: String, value: Option<Value>) -> BoxFuture<'static, Result<(), Refusal>> {

@@ -262,6 +262,9 @@ pub(crate) trait Agent {
     /// Sends an operator command to the agent and returns the JSON response.
     fn operate(&self, command: &OperatorCommand) -> BoxFuture<'static, Result<String, Refusal>>;
 
+    /// Sends the next part of an executable to the agent, and returns the id of the upload.
+    fn upload(&self, upload: Option<u32>, bytes: StateBytes) -> BoxFuture<'static, Result<u32, Refusal>>;
+
     /// Sets or removes a capability of this host.
     fn change_capability(&self, key: String, value: Option<Value>) -> BoxFuture<'static, Result<(), Refusal>>;
 }

@@ -57,7 +57,7 @@ pub use recent::{DeadLetterRow, Event, EventKind, LogLevel, LogLine, RecentQuery
 pub use replies::{
     AdoptReply, CapabilityRow, CloseLinkReply, CreatedActor, DeleteReply, DeployReply, EndImportReply, EvictReply,
     ForgetReply, ImportReply, InterveneReply, LeaveReply, LogLevelReply, RevokeTokenReply, RunReply, ShownState,
-    UndeployReply, UploadReply, WorkerReply,
+    UndeployReply, WorkerReply,
 };
 pub use schemas::SCHEMAS;
 pub use stats::{ActorLoad, HandlerStats, Percentiles, Stats, StatsPoint, StuckHandler};

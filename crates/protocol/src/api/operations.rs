@@ -121,17 +121,16 @@ pub struct PlannedMoves {
 }
 
 /// A part of a backup that is sent to the caller.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[serde(rename_all = "snake_case")]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum BackupPart {
-    /// The next bytes, in hexadecimal.
-    Bytes(String),
+    /// The next bytes.
+    Bytes(crate::state::StateBytes),
     /// The backup is complete.
     End(BackupReport),
 }
 
 /// The reply to `backup`.
-#[derive(Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct BackupReport {
     /// The file.

@@ -130,13 +130,6 @@ pub struct LeaveReply {
     pub pinned: PinnedNames,
 }
 
-/// The reply to `upload`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct UploadReply {
-    /// The id of the upload. It has no default, because the next request needs it.
-    pub upload: u32,
-}
-
 /// The reply to `deploy` and `rollback to`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]

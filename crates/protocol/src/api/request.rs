@@ -4,11 +4,11 @@
 //! or the machine of its caller needs [`Access::Local`].
 
 use super::{
-    ActorDetail, ActorRow, AdoptReply, BackupPart, BackupReport, CapabilityRow, CloseLinkReply, DeadLetterRow,
+    ActorDetail, ActorRow, AdoptReply, BackupReport, CapabilityRow, CloseLinkReply, DeadLetterRow,
     DeleteReply, DeliveryRow, DeployReply, Deployment, DrainReport, EndImportReply, Event, EvictReply, ForgetReply,
     HostRow, ImportReply, InterveneReply, LeaveReply, LinkRow, ListKind, ListQuery, LogLevelReply, LogLine, Moved,
     NameRow, NewToken, Page, RebalanceHost, RecentQuery, ReminderRow, RevokeTokenReply, Rollout, RunReply, ShownState,
-    StopReply, StoredStates, TableRow, TaskRow, TokenRow, TroupeRow, TypeDetail, TypeRow, UndeployReply, UploadReply,
+    StopReply, StoredStates, TableRow, TaskRow, TokenRow, TroupeRow, TypeDetail, TypeRow, UndeployReply,
     WorkerReply, WorkerRow,
 };
 use crate::{
@@ -301,14 +301,6 @@ requests! {
         #[serde(default)]
         discard_unsaved: bool,
     } -> WorkerReply;
-    /// The next bytes of an executable that is to be deployed.
-    #[request("upload", Admin)]
-    Upload {
-        /// The id from the reply to the first part, or `None` for the first part itself.
-        upload: Option<u32>,
-        /// The bytes in hexadecimal.
-        bytes: String,
-    } -> UploadReply;
     /// Begin a rollout. The agent replies immediately, and [`Deployments`] reports its progress.
     #[request("deploy", Admin)]
     Deploy(request: Box<DeployRequest>) -> DeployReply;
@@ -423,7 +415,7 @@ requests! {
         #[serde(default)]
         without_quorum: bool,
     } -> BackupReport;
-    /// Begin a backup that the caller fetches with [`ReadBackup`]. The reply is the id of its stream.
+    /// Begin a backup that the caller fetches with [`ToAgent::ReadBackup`](crate::control::ToAgent::ReadBackup). The reply is the id of its stream.
     #[request("backup stream", Backup)]
     StreamBackup {
         /// Leave the states out.
@@ -432,12 +424,6 @@ requests! {
         #[serde(default)]
         without_quorum: bool,
     } -> u64;
-    /// The next part of a backup's stream.
-    #[request("backup read", Backup)]
-    ReadBackup {
-        /// The id of the stream.
-        stream: u64,
-    } -> BackupPart;
 
     // Monitoring. Only an admin may read the logs, because they can contain secrets.
 

@@ -87,7 +87,6 @@ fn replies_about_hosts_match_the_golden_json() {
 
 #[test]
 fn replies_about_deployments_match_the_golden_json() {
-    reply_to(request::Upload { upload: None, bytes: text() }, r#"{"upload":7}"#);
     reply_to(request::Undeploy { name: text(), discard_unsaved: false }, r#"{"removed":"shop"}"#);
     reply_to(
         request::Deploy(Box::default()),

@@ -315,6 +315,7 @@ fn response(frame: &Frame) -> Option<(u64, Result<Response, Failure>)> {
         Kind::Control => {
             let message = control::decode(frame.body_slice()).ok()?;
             let (FromAgent::Admin { request, .. }
+            | FromAgent::BackupRead { request, .. }
             | FromAgent::Created { request, .. }
             | FromAgent::Found { request, .. }
             | FromAgent::Subscribed { request, .. }) = message

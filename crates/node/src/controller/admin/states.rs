@@ -133,9 +133,3 @@ impl Handler for request::StreamBackup {
         caller.reply(stream);
     }
 }
-
-impl Handler for request::ReadBackup {
-    fn handle(self, controller: &mut Controller, caller: Caller<Self>) {
-        caller.reply_after(controller, controller.operator.backup_streams.clone().read(self.stream));
-    }
-}

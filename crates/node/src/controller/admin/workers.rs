@@ -58,12 +58,6 @@ impl Handler for request::RestartWorker {
     }
 }
 
-impl Handler for request::Upload {
-    fn handle(self, controller: &mut Controller, caller: Caller<Self>) {
-        caller.reply_after(controller, deployer(controller).upload(self.upload, self.bytes));
-    }
-}
-
 impl Handler for request::Deploy {
     fn handle(self, controller: &mut Controller, caller: Caller<Self>) {
         caller.reply_after(controller, deployer(controller).deploy(*self.0, None));
@@ -102,7 +96,7 @@ impl Handler for request::Undeploy {
     }
 }
 
-fn deployer(controller: &Controller) -> Operator {
+pub(super) fn deployer(controller: &Controller) -> Operator {
     let parts = &controller.parts;
     Operator { convention: parts.convention.clone(), builds: parts.builds.clone(), hosts: controller.hosts() }
 }

@@ -7,12 +7,11 @@ use crate::{
 };
 use odeon_protocol::{
     Reason,
-    api::{DeployReply, Deployment, DeploymentHost, UploadReply},
+    api::{DeployReply, Deployment, DeploymentHost},
     deployment::DeployRequest,
     limits::{BUILD_BYTES_MAX, LARGE_FRAME_BYTES},
     operator::OperatorCommand,
     rollout::{PlanItem, Severity},
-    state::hex,
 };
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -26,9 +25,8 @@ use std::{
 
 /// The interval at which a rollout's status is polled.
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// The bytes in one request of an upload. With two hexadecimal digits for each, the request just avoids being a large frame, which
-/// would need a round trip for every 16 KiB.
-const UPLOAD_CHUNK_BYTES: usize = (LARGE_FRAME_BYTES - 1024) / 2;
+/// The bytes in one request of an upload. The request just avoids being a large frame, which would need a round trip for every 16 KiB.
+const UPLOAD_CHUNK_BYTES: usize = LARGE_FRAME_BYTES - 1024;
 
 impl System {
     /// Returns a builder that deploys the executable at `path` under the given name. The file may also be a Python program
@@ -73,9 +71,9 @@ impl System {
         loop {
             let mut chunk = Vec::with_capacity(UPLOAD_CHUNK_BYTES);
             file.by_ref().take(UPLOAD_CHUNK_BYTES as u64).read_to_end(&mut chunk).map_err(wrong)?;
-            let taken = self.operate(OperatorCommand::Upload { upload, bytes: hex(&chunk) }).await?;
-            upload = Some(UploadReply::deserialize(&taken).map_err(Error::other)?.upload);
-            if chunk.len() < UPLOAD_CHUNK_BYTES {
+            let is_last = chunk.len() < UPLOAD_CHUNK_BYTES;
+            upload = Some(self.inner.backend().upload(upload, chunk.into()).await?);
+            if is_last {
                 return Ok(upload);
             }
         }

@@ -7,7 +7,6 @@ use odeon_protocol::{
     deployment::{DeployRequest, DeploymentRecord, RolloutStage},
     erase::boxed,
     operator::OperatorCommand,
-    state::hex,
 };
 use std::{sync::Arc, time::Duration};
 
@@ -49,10 +48,9 @@ impl ConventionWorld {
         self.tell(format!("version {version} is deployed"));
         let machine = &self.machines[self.random.below(3) as usize];
         let Some(agent) = machine.process.as_ref().map(|process| process.agent.clone()) else { return };
-        let bytes = hex(&[&b"\x7fELF"[..], &[0; 60], &version.to_le_bytes()].concat());
+        let executable = [&b"\x7fELF"[..], &[0; 60], &version.to_le_bytes()].concat();
         let deployed = async move {
-            let taken = agent.operate(OperatorCommand::Upload { upload: None, bytes }).await?;
-            let upload = taken["upload"].as_u64().map(|upload| upload as u32);
+            let upload = Some(agent.upload(executable).await?);
             agent
                 .operate(OperatorCommand::Deploy(
                     DeployRequest { name: NAME.into(), upload, args, ..DeployRequest::default() }.into(),
