@@ -79,7 +79,7 @@ class ActorOptions:
         check_keywords(dict(given), Keywords)
         self.name, self.was = given["name"], listed(given.get("was", ()))
         self.stored_name = [*self.was, self.name][0]
-        self.mailbox = given.get("mailbox", 1024)
+        self.mailbox = given.get("mailbox")
         self.crashes = given.get("on_error") == "crash"
         self.restart = restart_policy(given.get("restart"))
         self.is_dormant_on_stop = given.get("on_stop") == "dormant"
@@ -97,7 +97,7 @@ class ActorOptions:
         self.expire = period(given["expire"]) if "expire" in given else None
         self.transactional = given.get("transactional")
         self.purge = listed(given.get("purge", ()))
-        if self.mailbox < 1:
+        if self.mailbox is not None and self.mailbox < 1:
             raise ValueError("`mailbox` must be at least 1")
         for key in given:
             if not self.durable and key in ("state", "within", "idle", "expire", "transactional", "purge"):

@@ -9,7 +9,7 @@ use odeon::client::{self, Admin, JsonAnswer};
 use odeon_node::requirement::Requirement;
 use odeon_protocol::{
     Address, Direct, Reason,
-    api::{CreatedActor, Request, Status, request},
+    api::{BackupPart, CreatedActor, Request, Status, request},
     control::{Placed, Policy, Spec, WireCodec},
     limits::TELL_WAIT,
     operator::OperatorCommand,
@@ -74,7 +74,7 @@ impl AgentClient {
         parse_json(&self.admin.admin(serialize(&command)?).await.map_err(command_failure)?)
     }
 
-    pub(crate) async fn read_backup(&self, stream: u64) -> Result<odeon_protocol::api::BackupPart, CommandFailure> {
+    pub(crate) async fn read_backup(&self, stream: u64) -> Result<BackupPart, CommandFailure> {
         self.admin.read_backup(stream).await.map_err(command_failure)
     }
 

@@ -10,6 +10,8 @@ pub const TYPE_OWNED: &str = "belongs to the deployment ";
 /// The words after the name of the producer in [`FailureDetail::StreamInterrupted`].
 pub const STREAM_INTERRUPTED: &str = "stopped or moved before the stream was complete";
 
+/// The words before the message of a panic, in the errors that a workflow record stores.
+const PANICKED: &str = "panicked: ";
 /// Begins the last line of [`FailureDetail::Raised`]. `python/odeon/_raised.py` writes it.
 const RAISED: &str = "\nraised: ";
 /// Comes before the classes in that line if the handler was undone.
@@ -69,6 +71,12 @@ impl<'a> FailureDetail<'a> {
             _ => owner_in(text).map(|owner| Self::TypeOwned { owner }),
         }
     }
+}
+
+/// Returns whether the stored error of a delivery, a reminder or a task describes a panic.
+#[must_use]
+pub fn is_panic(error: &str) -> bool {
+    error.contains(PANICKED)
 }
 
 /// A deployment's name may contain a period, but no space.
@@ -133,6 +141,12 @@ mod tests {
         for (_, text, _) in GOLDEN.iter().filter(|(_, _, detail)| !matches!(detail, NullBody | TypeOwned { .. })) {
             assert_eq!(FailureDetail::of(Reason::Failed, text), None, "{text}");
         }
+    }
+
+    #[test]
+    fn a_panic_is_recognized_by_its_exit_cause() {
+        assert!(is_panic(&crate::ExitCause::Panicked("boom".into()).to_string()));
+        assert!(!is_panic(&crate::ExitCause::Failed("boom".into()).to_string()));
     }
 
     #[test]

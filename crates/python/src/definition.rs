@@ -72,7 +72,7 @@ impl MessageType {
 struct ActorOptions {
     name: String,
     was: Vec<String>,
-    mailbox: usize,
+    mailbox: Option<usize>,
     restart: Option<(u32, Seconds)>,
     is_dormant_on_stop: bool,
     troupe: Option<(u32, u32)>,
@@ -193,7 +193,10 @@ impl ActorType {
 
 impl ActorOptions {
     fn for_runtime(&self) -> Options {
-        let mut options = Options::default().mailbox(self.mailbox).on_stop(on_stop(self.is_dormant_on_stop));
+        let mut options = Options::default().on_stop(on_stop(self.is_dormant_on_stop));
+        if let Some(capacity) = self.mailbox {
+            options = options.mailbox(capacity);
+        }
         options = self.restart.into_iter().fold(options, |options, (max, within)| options.restart(max, within.0));
         options = self.troupe.into_iter().fold(options, |options, (max, idle)| options.troupe(max, idle));
         options.own_process = self.own_process;

@@ -8,6 +8,7 @@ use odeon_protocol::{
     api::{DeliveryRow, Page, ReminderRow, TaskRow},
     control::Refusal,
     erase::CollectTree,
+    failure_detail,
     limits::{CLOCK_SKEW_MAX, KEYS_PAGE_ENTRIES, REPORT_INTERVAL, WORK_STUCK},
     order::WakeErrors,
 };
@@ -96,7 +97,7 @@ impl Workflows {
     pub(crate) async fn poisoned_actors(&self) -> Vec<String> {
         let now = self.now();
         let is_panic = |failures, error: &Option<String>| {
-            failures >= POISONED_FAILURES && error.as_ref().is_some_and(|error| error.contains("panicked: "))
+            failures >= POISONED_FAILURES && error.as_deref().is_some_and(failure_detail::is_panic)
         };
         let poisoned = |name: &str, record: &WorkflowRecord| {
             let deliveries = DeliveryRow::all(name, record, now)
