@@ -47,7 +47,7 @@ pub(crate) struct Global {
     /// Connect to an agent on another machine, or to the first of several that responds [env: ODEON_REMOTE].
     #[arg(long, global = true, value_name = "HOST:PORT,...")]
     pub(crate) remote: Option<String>,
-    /// The token for --remote, with the role client or admin [env: ODEON_TOKEN].
+    /// The token for --remote, with the role client, admin or backup [env: ODEON_TOKEN].
     #[arg(long, global = true, value_name = "T")]
     pub(crate) token: Option<String>,
     /// Print the result as one JSON document. Errors still go to standard error as text.
