@@ -64,7 +64,6 @@ mod unfit;
 mod unsaved;
 mod watch;
 
-use admin::transfers::Transfer;
 use crate::{
     config::AgentConfig,
     dead_letters::DeadLetterHub,
@@ -77,6 +76,7 @@ use crate::{
     workers::{self, WorkerEvent, listeners::Listeners},
 };
 use admin::AdminReply;
+use admin::transfers::Transfer;
 use effects::{Effects, enqueue};
 use event::{Continuation, ControllerEvent};
 use facts::HostFacts;
@@ -411,7 +411,9 @@ impl Controller {
             ToAgent::Upload { request, upload, bytes } => {
                 Transfer { controller: self, process, request }.upload(upload, bytes)
             }
-            ToAgent::ReadBackup { request, stream } => Transfer { controller: self, process, request }.read_backup(stream),
+            ToAgent::ReadBackup { request, stream } => {
+                Transfer { controller: self, process, request }.read_backup(stream)
+            }
             ToAgent::Capabilities(capabilities) => self.on_capabilities(process, capabilities),
             ToAgent::Load { actors, waiting } => self.processes.load_reported(process, actors, waiting),
             ToAgent::Counts(counts) => self.processes.counts_reported(process, &counts),

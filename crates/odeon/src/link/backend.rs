@@ -39,7 +39,9 @@ pub(crate) struct LinkBackend(pub(crate) Arc<Link>);
 impl Messaging for LinkBackend {
     fn send(&self, message: OutgoingMessage<'_>, waker: Option<&Waker>) -> SendOutcome {
         match message.to.name() {
-            Some(name) if message.force || self.0.backlogs.is_used() => self.0.send_behind_backlog(name, message, waker),
+            Some(name) if message.force || self.0.backlogs.is_used() => {
+                self.0.send_behind_backlog(name, message, waker)
+            }
             _ => self.0.send_out(message, waker, SendTurn::First),
         }
     }

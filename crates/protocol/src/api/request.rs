@@ -4,12 +4,12 @@
 //! or the machine of its caller needs [`Access::Local`].
 
 use super::{
-    ActorDetail, ActorRow, AdoptReply, BackupReport, CapabilityRow, CloseLinkReply, DeadLetterRow,
-    DeleteReply, DeliveryRow, DeployReply, Deployment, DrainReport, EndImportReply, Event, EvictReply, ForgetReply,
-    HostRow, ImportReply, InterveneReply, LeaveReply, LinkRow, ListKind, ListQuery, LogLevelReply, LogLine, Moved,
-    NameRow, NewToken, Page, RebalanceHost, RecentQuery, ReminderRow, RevokeTokenReply, Rollout, RunReply, ShownState,
-    StopReply, StoredStates, TableRow, TaskRow, TokenRow, TroupeRow, TypeDetail, TypeRow, UndeployReply,
-    WorkerReply, WorkerRow,
+    ActorDetail, ActorRow, AdoptReply, BackupReport, CapabilityRow, CloseLinkReply, DeadLetterRow, DeleteReply,
+    DeliveryRow, DeployReply, Deployment, DrainReport, EndImportReply, Event, EvictReply, ForgetReply, HostRow,
+    ImportReply, InterveneReply, LeaveReply, LinkRow, ListKind, ListQuery, LogLevelReply, LogLine, Moved, NameRow,
+    NewToken, Page, RebalanceHost, RecentQuery, ReminderRow, RevokeTokenReply, Rollout, RunReply, ShownState,
+    StopReply, StoredStates, TableRow, TaskRow, TokenRow, TroupeRow, TypeDetail, TypeRow, UndeployReply, WorkerReply,
+    WorkerRow,
 };
 use crate::{
     Direct,
