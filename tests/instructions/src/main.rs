@@ -3,7 +3,10 @@
 //! It uses the shipped runtime and link. A simulated process has no threads or sockets, so every run is identical.
 
 use odeon::{Worker, prelude::*, simulation::SimulatedWorker};
-use odeon_protocol::{Boot, NodeId, frame::Splitter};
+use odeon_protocol::{
+    Boot, NodeId,
+    frame::{Kind, Splitter, kind_of},
+};
 use std::{hint::black_box, task::Waker};
 
 /// Messages between two turns of the receiver.
@@ -79,11 +82,12 @@ fn tell(process: &SimulatedWorker, whom: &ActorRef<Echo>, count: u64) {
     }
 }
 
-/// Delivers the frames that one process has sent to the other.
+/// Delivers the frames that one process has sent to the other, apart from the control messages for its agent.
 fn carry(from: &SimulatedWorker, to: &SimulatedWorker) {
     let mut splitter = Splitter::default();
     *splitter.buffer() = from.outgoing(usize::MAX);
-    to.take(std::iter::from_fn(|| splitter.next_frame().expect("whole frames")).collect());
+    let frames = std::iter::from_fn(|| splitter.next_frame().expect("whole frames"));
+    to.take(frames.filter(|frame| kind_of(frame) != Some(Kind::Control)).collect());
 }
 
 /// Creates an echo actor in one process, and returns the other process's reference to it.
