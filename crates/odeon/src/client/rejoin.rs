@@ -19,7 +19,7 @@ use crate::{
             Agent, BoxFuture, Figures, FoundActor, ListedState, Messaging, Names, OutgoingAnswer, OutgoingMessage,
             SendOutcome, States,
         },
-        core::{AnyCell, Envelope, envelope::MessageTable, reply::AnySlot, saves::SaveReceipt},
+        core::{AnyCell, Envelope, MessageOrigin, envelope::MessageTable, reply::AnySlot, saves::SaveReceipt},
         system::SystemInner,
     },
 };
@@ -156,6 +156,7 @@ impl Messaging for Rejoining {
         fn answer(&self, answer: OutgoingAnswer);
         fn answered_elsewhere(&self, asker: Direct, correlation: u64);
         fn has_outstanding(&self, sender: Serial) -> bool;
+        fn settle_after_backlog(&self, sender: Serial, name: &str, cause: &dyn Fn() -> MessageOrigin);
         fn pending_asks(&self) -> Vec<Arc<dyn AnySlot>>;
         fn figures(&self) -> Figures;
         fn sent(&self) -> Option<BoxFuture<'static, ()>>;

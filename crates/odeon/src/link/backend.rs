@@ -82,6 +82,10 @@ impl Messaging for LinkBackend {
         self.0.backlogs.has_from(sender) || self.0.shard_of_sender(sender).lock().has_flow(|key| key.from == sender)
     }
 
+    fn settle_after_backlog(&self, sender: Serial, name: &str, cause: &dyn Fn() -> MessageOrigin) {
+        self.0.backlogs.hold_cause(sender, name, cause);
+    }
+
     fn pending_asks(&self) -> Vec<Arc<dyn AnySlot>> {
         self.0.asks.slots()
     }

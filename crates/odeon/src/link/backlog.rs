@@ -1,12 +1,14 @@
 //! The forwarded messages that wait for their flow.
 //!
-//! `Context::forward` never waits. A flow to a global name takes no message while its window is full, or while its earlier messages are
-//! on their way from a former address. A second flow could overtake those, so a forwarded message joins the *backlog* of its sender and
-//! that name instead. A task sends the backlog as the flow makes room.
+//! `Context::forward` never waits. A flow to a global name takes no message while its earlier messages are on their way from a former
+//! address, or while all its lanes are full. A forwarded message then joins the *backlog* of its sender and that name. A task sends the
+//! backlog as soon as it can.
 //!
 //! - **BL-1.** No later message of the sender to the name overtakes the backlog. Its tells and asks wait until the backlog is empty.
 //! - **BL-2.** A backlog takes no tell while it has [`FORWARDED_MAX`] messages.
 //! - **BL-3.** A process that stops sends its backlogs without waiting, before it closes its link.
+//! - **BL-4.** If a handler adds to a backlog, its own message stays unsettled until the backlog has ended. A sender in another process
+//!   is therefore slowed down, and is notified of the loss if this process crashes.
 
 use super::{
     Link,
@@ -14,7 +16,7 @@ use super::{
 };
 use crate::runtime::{
     backend::{OutgoingMessage, SendOutcome},
-    core::Envelope,
+    core::{Envelope, MessageOrigin},
     system::SystemInner,
 };
 use odeon_protocol::{Address, Serial, erase::boxed, limits::FORWARDED_MAX};
@@ -49,6 +51,8 @@ struct Backlog {
     messages: VecDeque<Unsent>,
     /// The senders that wait until the backlog is empty.
     waiting: Vec<Waker>,
+    /// The messages whose handlers have added to the backlog (BL-4).
+    causes: Vec<MessageOrigin>,
 }
 
 /// The backlogs of a process. A backlog exists until its last message has been sent.
@@ -90,6 +94,15 @@ impl Backlogs {
         let new = waker.filter(|waker| !waiting.iter().any(|known| known.will_wake(waker)));
         waiting.extend(new.cloned());
         true
+    }
+
+    /// Keeps a message unsettled until the sender's backlog for the name has ended, if there is one (BL-4).
+    pub(super) fn hold_cause(&self, sender: Serial, name: &str, cause: &dyn Fn() -> MessageOrigin) {
+        if self.is_used()
+            && let Some(backlog) = self.all.lock().get_mut(&(name.into(), sender))
+        {
+            backlog.causes.push(cause());
+        }
     }
 
     /// Appends a message. Returns whether that has created the backlog, or the message if there is no room.
@@ -184,11 +197,11 @@ impl Link {
         let Some(system) = self.system() else { return };
         let _taking = self.backlogs.taking.write();
         let all = mem::take(&mut *self.backlogs.all.lock());
-        for Backlog { messages, waiting } in all.into_values() {
-            for Unsent { to, envelope, .. } in messages {
+        for backlog in all.into_values() {
+            for Unsent { to, envelope, .. } in backlog.messages {
                 self.send_left_over(&system, to, envelope, None);
             }
-            waiting.into_iter().for_each(Waker::wake);
+            backlog.waiting.into_iter().for_each(Waker::wake);
         }
     }
 }

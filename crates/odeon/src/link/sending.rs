@@ -139,9 +139,7 @@ impl Link {
     ) -> SendOutcome {
         let OutgoingMessage { system, to, mut envelope, force } = message;
         let left_over = matches!(turn, SendTurn::LeftOver);
-        // A forwarded message to a name waits in a backlog instead.
-        let uses_lanes = left_over || force && to.name().is_none();
-        let always = left_over || uses_lanes && envelope.table().is_ask;
+        let always = left_over || force && envelope.table().is_ask;
         loop {
             if let Err(error) = self.check() {
                 return SendOutcome::Refused(error, envelope);
@@ -159,7 +157,13 @@ impl Link {
             let mut key = FlowKey { from: sender.place.serial, to: target, lane: 0 };
             // The lock is recursive, because serializing a message may itself send a message.
             let _writing = self.shard_of_sender(key.from).writing.read();
-            let step = self.number(&mut key, now, uses_lanes);
+            let Some(step) = self.number(&mut key, now, force, left_over) else {
+                let waits = |waker| self.wait_in(key.from, |all| all.wait_for_all(&key, Some(waker), clock::coarse()));
+                if waker.is_none_or(waits) {
+                    return SendOutcome::Full(envelope);
+                }
+                continue;
+            };
             let numbers = match step {
                 SendStep::Go(numbers) => numbers,
                 SendStep::Wait | SendStep::TooMany if always => beside(now.route),
@@ -294,14 +298,20 @@ impl Link {
     }
 
     /// Allocates a sequence number for a message. A message that must not wait moves to the next lane if its lane is full.
+    ///
+    /// Returns `None` if the message has to wait, because a lane has messages on a former route (FL-9).
     #[inline(always)]
-    fn number(&self, key: &mut FlowKey, now: CurrentRoute, uses_lanes: bool) -> SendStep {
+    fn number(&self, key: &mut FlowKey, now: CurrentRoute, force: bool, left_over: bool) -> Option<SendStep> {
         let mut sending = self.shard_of_sender(key.from).lock();
+        let is_to_name = matches!(key.to, FlowTarget::Name(_));
+        if is_to_name && !left_over && (force || sending.has_lanes()) && sending.is_rerouting(key, now) {
+            return None;
+        }
         loop {
-            let step = if uses_lanes { sending.send_at_once(key, now) } else { sending.send(key, now) };
+            let step = if force { sending.send_at_once(key, now) } else { sending.send(key, now) };
             match step {
-                SendStep::Wait if uses_lanes && key.lane < LANES_MAX => key.lane += 1,
-                step => return step,
+                SendStep::Wait if force && key.lane < LANES_MAX => key.lane += 1,
+                step => return Some(step),
             }
         }
     }

@@ -24,7 +24,7 @@ use crate::{
             SendOutcome, States,
         },
         core::{
-            ActorType, AnyCell, Envelope,
+            ActorType, AnyCell, Envelope, MessageOrigin,
             cell::{self, Birth, Extra},
             current,
             envelope::MessageTable,
@@ -258,6 +258,8 @@ impl Messaging for LocalSystem {
     }
 
     fn answered_elsewhere(&self, _: Direct, _: u64) {}
+
+    fn settle_after_backlog(&self, _: Serial, _: &str, _: &dyn Fn() -> MessageOrigin) {}
 
     fn has_outstanding(&self, _: Serial) -> bool {
         false

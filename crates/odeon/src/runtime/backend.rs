@@ -28,7 +28,7 @@
 use crate::{
     error::{Error, Result},
     runtime::{
-        core::{AnyCell, Envelope, envelope::MessageTable, reply::AnySlot, saves::SaveReceipt},
+        core::{AnyCell, Envelope, MessageOrigin, envelope::MessageTable, reply::AnySlot, saves::SaveReceipt},
         system::SystemInner,
     },
 };
@@ -119,6 +119,9 @@ pub(crate) trait Messaging {
 
     /// Returns `true` if the actor has outstanding messages to other processes.
     fn has_outstanding(&self, sender: Serial) -> bool;
+
+    /// If the messages that an actor has forwarded to this name are still in this process, keeps `cause` until they have left.
+    fn settle_after_backlog(&self, sender: Serial, name: &str, cause: &dyn Fn() -> MessageOrigin);
 
     /// Returns the slots of the asks that this process has sent to others and that are not answered yet.
     fn pending_asks(&self) -> Vec<Arc<dyn AnySlot>>;

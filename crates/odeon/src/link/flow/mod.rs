@@ -25,6 +25,8 @@
 //! - **FL-6.** Each sequence number has one outcome: settled, returned or lost. Later reports for it have no effect.
 //! - **FL-7.** Both sides count each message once, under its outcome ([`Counts`](odeon_protocol::Counts)). Barriers are not counted.
 //! - **FL-8.** If a flow closes while its messages may still arrive, the next flows to that receiver have the same ordering id.
+//! - **FL-9.** While one lane to a name waits under FL-4 or for a barrier, the other lanes take no message either. Only the unhandled
+//!   messages of an actor that stops are exempt.
 //!
 //! # Barriers
 //!
@@ -133,7 +135,7 @@ pub(crate) enum SendStep {
 pub(crate) struct FlowKey {
     pub(crate) from: Serial,
     pub(crate) to: FlowTarget,
-    /// Normally 0. Messages that must not wait and have no backlog use a higher lane while the initial window is full.
+    /// Normally 0. Messages that must not wait use a higher lane while the initial window is full, up to [`LANES_MAX`].
     pub(crate) lane: u32,
 }
 

@@ -136,6 +136,20 @@ impl<K> SenderFlow<K> {
         number.wrapping_sub(self.base) < self.span() && !self.done.has(number)
     }
 
+    /// Returns the route of the next message, or `None` if the flow has to finish its outstanding messages first (FL-4).
+    #[inline]
+    fn next_route(&self, now: CurrentRoute) -> Option<FlowRoute> {
+        match self.route {
+            _ if self.fencing.is_some() => None,
+            // The route is unchanged, or the name got its first location, to which the agent has sent its buffered messages.
+            FlowRoute::Agent if now.since <= self.opened => Some(FlowRoute::Agent),
+            FlowRoute::Agent if now.before <= self.opened && now.route != FlowRoute::Agent => Some(now.route),
+            // The name has since moved again or has no location. Messages to the first location may be on their way back.
+            FlowRoute::Agent => None,
+            FlowRoute::Place(..) => (self.route == now.route).then_some(now.route),
+        }
+    }
+
     /// Takes the barrier if it is no longer outstanding.
     fn take_ended_fence(&mut self) -> Option<Box<Fencing>> {
         let number = self.fencing.as_ref()?.number;
@@ -262,6 +276,24 @@ impl<K: Lane> Sending<K> {
         self.number(key, now, FLOW_FIRST_WINDOW)
     }
 
+    /// Returns whether any sender uses more than lane 0.
+    pub(crate) fn has_lanes(&self) -> bool {
+        !self.orders.is_empty()
+    }
+
+    /// Returns whether a lane of a flow has to finish its outstanding messages before the route changes. `first` is the key of lane 0.
+    #[inline(never)]
+    pub(crate) fn is_rerouting(&self, first: &K, now: CurrentRoute) -> bool {
+        let is_behind = |id| {
+            let flow = self.flows.get(&id);
+            flow.is_some_and(|flow| flow.next_route(now).is_none() && flow.key.first() == *first)
+        };
+        match self.orders.get(first) {
+            Some((order, _)) => ids_from(*order).any(is_behind),
+            None => self.ids.get(first).copied().is_some_and(is_behind),
+        }
+    }
+
     /// Returns how much of a window may be used while `bytes` are outstanding in all flows together.
     ///
     /// Without this limit, thousands of flows that are each within their own window could fill the agents' queues. The result is at least
@@ -285,18 +317,8 @@ impl<K: Lane> Sending<K> {
             }
         };
         let Some(flow) = self.flows.get_mut(&id) else { return SendStep::TooMany };
-        if flow.fencing.is_some() {
-            return SendStep::Wait;
-        }
-        match flow.route {
-            // The route is unchanged, or the name got its first location, to which the agent has sent its buffered messages (FL-4).
-            FlowRoute::Agent if now.since <= flow.opened => {}
-            FlowRoute::Agent if now.before <= flow.opened && now.route != FlowRoute::Agent => flow.route = now.route,
-            // The name has since moved again or has no location. Messages to the first location may be on their way back.
-            FlowRoute::Agent => return SendStep::Wait,
-            FlowRoute::Place(..) if flow.route != now.route => return SendStep::Wait,
-            FlowRoute::Place(..) => {}
-        }
+        let Some(route) = flow.next_route(now) else { return SendStep::Wait };
+        flow.route = route;
         // Messages that must not wait have their own limit, so the shared byte limit does not apply to them.
         let window = if most < FLOW_WINDOW { flow.window } else { Self::share(flow.window, self.bytes) };
         if flow.span() >= window.min(most) {

@@ -46,7 +46,13 @@ pub(crate) fn forward<M: Message>(head: &Head, to: &RawRef, message: M, tell: Te
         None => tell.envelope(message, origin),
     };
     match to.push_or_hold(envelope, true, None) {
-        Ok(()) => {}
+        Ok(()) => {
+            // A delivery, a reminder or a keyed ask ends with its handler, because its outcome is saved with it.
+            let is_managed = head.saves.as_ref().is_some_and(|saves| saves.workflow.is_managed());
+            if let Some(name) = to.name().filter(|_| !is_managed) {
+                head.system.backend().settle_after_backlog(head.serial, name, &|| current::share_origin(head));
+            }
+        }
         Err(SendRefusal::Full(envelope, _)) => {
             head.system.give_back(to.address(), envelope, &Error::Full(to.to_string()))
         }

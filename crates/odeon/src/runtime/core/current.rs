@@ -268,6 +268,12 @@ pub(crate) fn take_reply(head: &Head) -> ReplyHandle {
     std::mem::take(&mut unsafe { head.current() }.reply)
 }
 
+/// Returns a value that keeps the message of this actor's running handler unsettled.
+pub(crate) fn share_origin(head: &Head) -> MessageOrigin {
+    // SAFETY: called through `ctx`, as above. The reference does not outlive the expression.
+    unsafe { head.current() }.origin.share()
+}
+
 /// Returns the sender of the message that this actor's running handler is handling.
 pub(crate) fn sender(head: &Head) -> Option<Address> {
     // SAFETY: called through `ctx`, as above. The reference does not outlive the expression.

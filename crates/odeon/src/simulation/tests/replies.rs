@@ -34,6 +34,9 @@ struct Relay;
 #[message]
 struct Number(u32);
 
+#[message]
+struct Pass(u32);
+
 #[derive(Default)]
 struct Named;
 
@@ -61,6 +64,10 @@ impl Named {
 
     async fn double(&mut self, message: Double) -> u32 {
         2 * message.number
+    }
+
+    fn pass(&mut self, pass: Pass, ctx: &mut Context<Self>) -> Forwarded {
+        ctx.forward(&ctx.named::<Self>("far"), Number(pass.0))
     }
 
     fn relay(&mut self, _: Relay, ctx: &mut Context<Self>) -> Forwarded {
@@ -128,7 +135,6 @@ async fn forwarded_messages_do_not_overtake_the_unhandled_ones_of_a_stopping_act
             scope.spawn(|| (1000..2000).for_each(forward));
             process.run();
         });
-        process.system().inner.backend().closed();
         let numbers = sent(&process, Kind::Tell).into_iter().map(|frame| postcard::from_bytes(&frame.body()));
         assert!(numbers.map(Result::<u32, _>::unwrap).eq(0..2000));
     }
@@ -164,6 +170,40 @@ async fn forwarded_messages_wait_for_those_at_the_former_address_of_a_name() {
     let later = sent(&process, Kind::Tell);
     let later = later.iter().map(|frame| (frame.header.to, postcard::from_bytes::<u32>(&frame.body()).unwrap()));
     assert!(later.eq((1..5).map(|number| (place(3), number))));
+}
+
+/// The sender is then notified of the loss if the forwarding process crashes.
+#[tokio::test]
+async fn a_message_is_not_settled_while_its_forwarded_message_is_in_a_backlog() {
+    let (process, to) = with_named();
+    let sender = SimulatedWorker::new(NodeId(1), Boot(1), 3, 4, &Worker::new(), Handle::current());
+    let receive = |frame: Frame| {
+        process.take(vec![BytesMut::from(&frame.bytes()[..])]);
+        process.run();
+    };
+    let move_and_pass = |node| {
+        let place = Direct { node: NodeId(node), boot: Boot(1), serial: Serial(1) };
+        let resolved = FromAgent::Resolved { name: "test.named/far".into(), place, epoch: node };
+        receive(Frame::new(Header::new(Kind::Control), &[], &encode(&resolved)));
+        sender.system().named::<Named>("key").try_tell(Pass(0)).unwrap();
+        let tell = sent(&sender, Kind::Tell).remove(0);
+        receive(tell.with_header(Header { to, ..tell.header }));
+    };
+    let count_reports = || {
+        process.report();
+        sent(&process, Kind::Settled).len()
+    };
+    move_and_pass(2);
+    let first = sent(&process, Kind::Tell).remove(0).header;
+    count_reports();
+    move_and_pass(3);
+    yield_now().await;
+    assert_eq!(count_reports(), 0);
+
+    let reason = Extension::Reason { reason: odeon_protocol::Reason::Full, text: "" };
+    receive(Frame::new(Header { kind: Kind::Returned, to: first.from, from: first.to, ..first }, &[reason], &[0]));
+    yield_now().await;
+    assert_eq!(count_reports(), 1);
 }
 
 /// The next instance replies to the ask. An HTTP client cannot read another codec, and does not wait beyond its original deadline.

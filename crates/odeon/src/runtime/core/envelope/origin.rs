@@ -36,6 +36,23 @@ impl MessageOrigin {
         }
     }
 
+    /// Returns a second origin for a message from another process. The message is settled when both have been dropped.
+    pub(crate) fn share(&mut self) -> Self {
+        match std::mem::take(self) {
+            Self::Remote(origin) => {
+                let from = origin.from().clone();
+                let is_external = origin.is_external();
+                let flow = Arc::new(RemoteFlow { from, is_external, settle: Arc::new(origin) });
+                *self = Self::Remote(RemoteOrigin::new(flow.clone(), 0));
+                Self::Remote(RemoteOrigin::new(flow, 0))
+            }
+            local => {
+                *self = local;
+                Self::NOBODY
+            }
+        }
+    }
+
     /// Returns whether a local message starts the receiver if no actor holds its name.
     pub(crate) const fn starts(&self) -> bool {
         match self {
@@ -126,6 +143,15 @@ impl RemoteOrigin {
 
     /// Returns the message to its sender.
     pub(crate) fn give_back(&self, returned: Returned) {
+        self.flow.settle.give_back(self.ticket, returned);
+    }
+}
+
+/// Stands behind the origins of [`MessageOrigin::share`], and is dropped with the last of them.
+impl Settle for RemoteOrigin {
+    fn settled(&self, _: u32) {}
+
+    fn give_back(&self, _: u32, returned: Returned) {
         self.flow.settle.give_back(self.ticket, returned);
     }
 }
