@@ -29,6 +29,7 @@ mod holds;
 mod metrics;
 mod pace;
 mod peers;
+mod skipped;
 mod table;
 mod threads;
 mod troupes;

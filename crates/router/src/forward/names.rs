@@ -129,8 +129,10 @@ impl Router {
             return;
         }
         if header.has(flags::FENCE) {
-            self.written_off.fence(header, place, was.is_none(), self.now);
-        } else if was.is_none() {
+            return self.written_off.fence(header, place, was.is_none(), self.now);
+        }
+        self.written_off.skipped.sent_on(header, was, place, self.now);
+        if was.is_none() {
             self.written_off.first_sent_on(header, place, self.now);
         } else if turn == HoldTurn::Bounced {
             self.written_off.bounced_on(header, was, place, self.now);

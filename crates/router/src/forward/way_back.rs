@@ -42,11 +42,13 @@ impl Router {
         }
         let Ok(back) = Frame::read(bytes.freeze()) else { return };
         let is_bounced = back.reason().is_some_and(|(reason, _)| reason == Reason::Moved);
+        let key = message_back(header);
+        let is_overtaken_in_lane = match is_bounced && header.bounced() == 0 {
+            true => self.written_off.is_overtaken_since_bounce(key, header.from),
+            false => self.written_off.is_overtaken(key, header.from),
+        };
         let overtaken = back.troupe().is_none()
-            && match is_bounced && header.bounced() == 0 {
-                true => self.written_off.is_overtaken_since_bounce(message_back(header), header.from),
-                false => self.written_off.is_overtaken(message_back(header), header.from),
-            };
+            && (is_overtaken_in_lane || self.written_off.skipped.is_overtaken(key, header.from));
         tracing::trace!(
             from = %header.from, to = %header.to, header.flow, header.sequence, bounces = header.bounced(), overtaken,
             reason = ?back.reason(), "a message was returned"
