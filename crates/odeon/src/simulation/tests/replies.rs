@@ -135,6 +135,8 @@ async fn forwarded_messages_do_not_overtake_the_unhandled_ones_of_a_stopping_act
             scope.spawn(|| (1000..2000).for_each(forward));
             process.run();
         });
+        // No agent settles the first messages, so the last ones leave their backlog only when the link closes.
+        process.system().inner.backend().closed();
         let numbers = sent(&process, Kind::Tell).into_iter().map(|frame| postcard::from_bytes(&frame.body()));
         assert!(numbers.map(Result::<u32, _>::unwrap).eq(0..2000));
     }
