@@ -29,7 +29,6 @@ mod holds;
 mod metrics;
 mod pace;
 mod peers;
-mod skipped;
 mod table;
 mod threads;
 mod troupes;

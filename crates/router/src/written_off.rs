@@ -16,7 +16,9 @@
 //! - **W-3.** A flow has no entry while all its messages have gone to one address, because none of them can have overtaken another.
 //!   The first messages to a new actor therefore leave nothing behind.
 
-use super::{handed::NumberedFlow, skipped::SkippedPlaces};
+mod skipped;
+
+use super::handed::NumberedFlow;
 use odeon_protocol::{
     Direct, Time,
     fast_hash::FastHash,
@@ -24,6 +26,7 @@ use odeon_protocol::{
     limits::{COMES_BACK_FOR, WRITTEN_OFF_KEPT},
     ring::Ring,
 };
+use skipped::SkippedPlaces;
 use std::{
     collections::{HashMap, VecDeque},
     hash::Hash,
@@ -68,7 +71,7 @@ impl SentOn {
 
 /// A table that forgets entries which were not used for [`COMES_BACK_FOR`].
 #[derive(Debug)]
-pub(super) struct RecentlyUsed<K, V> {
+struct RecentlyUsed<K, V> {
     /// A forgotten value becomes `None` instead of being removed, because its key is still in `oldest`.
     all: HashMap<K, (Time, Option<V>), FastHash>,
     oldest: VecDeque<(Time, K)>,
@@ -82,7 +85,7 @@ impl<K, V> Default for RecentlyUsed<K, V> {
 
 impl<K: Copy + Eq + Hash, V: Default> RecentlyUsed<K, V> {
     /// Returns the entry for `key`, creating it if necessary, and marks it as used.
-    pub(super) fn of(&mut self, key: K, now: Time) -> &mut V {
+    fn of(&mut self, key: K, now: Time) -> &mut V {
         if !self.all.contains_key(&key) {
             self.oldest.push_back((now, key));
             if self.oldest.len() > WRITTEN_OFF_KEPT
@@ -104,11 +107,11 @@ impl<K: Copy + Eq + Hash, V: Default> RecentlyUsed<K, V> {
         }
     }
 
-    pub(super) fn get(&self, key: &K) -> Option<&V> {
+    fn get(&self, key: &K) -> Option<&V> {
         if self.all.is_empty() { None } else { self.all.get(key).and_then(|(_, known)| known.as_ref()) }
     }
 
-    pub(super) fn tick(&mut self, now: Time) {
+    fn tick(&mut self, now: Time) {
         while let Some((_, key)) = self.oldest.pop_front_if(|(at, _)| is_old(*at, now)) {
             let used = self.all.get(&key).map(|(at, _)| *at).filter(|at| !is_old(*at, now));
             match used {

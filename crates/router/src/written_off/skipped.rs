@@ -3,7 +3,7 @@
 //! Sequence numbers order the messages of one lane, but not the lanes. All lanes do leave an address in one order. If the messages from
 //! one address first went to B and now go to C, then B was *skipped*, and whatever still comes back from B has been overtaken.
 
-use crate::written_off::{MessageKey, RecentlyUsed};
+use super::{MessageKey, RecentlyUsed};
 use odeon_protocol::{
     Direct, Time,
     frame::{FLOW_ORDER_BITS, Header},
@@ -19,7 +19,7 @@ const fn stop(sender: Direct, flow: u32, place: Direct) -> Stop {
 
 /// The addresses that lanes have skipped.
 #[derive(Debug, Default)]
-pub(super) struct SkippedPlaces {
+pub(crate) struct SkippedPlaces {
     /// Where the latest message from each address went.
     next: RecentlyUsed<Stop, Option<Direct>>,
     /// The first lane that has skipped each address.
@@ -28,7 +28,7 @@ pub(super) struct SkippedPlaces {
 
 impl SkippedPlaces {
     /// Records that a message which was at `was` is sent to `place`. A new message was at `Direct::NONE`.
-    pub(super) fn sent_on(&mut self, message: &Header, was: Direct, place: Direct, now: Time) {
+    pub(crate) fn sent_on(&mut self, message: &Header, was: Direct, place: Direct, now: Time) {
         let from = stop(message.from, message.flow, was);
         // Most new messages belong to short flows, which need no entry, because a second lane opens only when the first is full.
         let may_have_lanes = message.flow >> FLOW_ORDER_BITS > 0 || message.sequence >= FLOW_FIRST_WINDOW - 1;
@@ -41,13 +41,13 @@ impl SkippedPlaces {
     }
 
     /// Returns whether another lane has overtaken a message that comes back from `place`.
-    pub(super) fn is_overtaken(&self, message: MessageKey, place: Direct) -> bool {
+    pub(crate) fn is_overtaken(&self, message: MessageKey, place: Direct) -> bool {
         let lane = self.skipped_by.get(&stop(message.sender, message.flow, place)).copied().flatten();
         lane.is_some_and(|lane| lane != message.flow)
     }
 
     /// Removes expired entries.
-    pub(super) fn tick(&mut self, now: Time) {
+    pub(crate) fn tick(&mut self, now: Time) {
         self.next.tick(now);
         self.skipped_by.tick(now);
     }
