@@ -60,21 +60,15 @@ impl Deadlines {
     #[inline]
     pub(super) fn add(&mut self, at: u64, what: Arc<dyn Expire>) -> Option<Arc<dyn Expire>> {
         let over = self.in_order.pop_front_if(|due| due.what.is_over());
+        // A distant deadline at the end would keep all earlier ones out of the queue.
+        if let Some(later) = self.in_order.pop_back_if(|last| last.at > at) {
+            self.others.push(later);
+        }
         match self.in_order.back() {
-            Some(last) if last.at > at => self.add_out_of_order(Due { at, what }),
+            Some(last) if last.at > at => self.others.push(Due { at, what }),
             _ => self.in_order.push_back(Due { at, what }),
         }
         over.map(|due| due.what)
-    }
-
-    #[inline(never)]
-    fn add_out_of_order(&mut self, due: Due) {
-        // A distant deadline at the end would keep all earlier ones out of the queue.
-        self.others.extend(self.in_order.pop_back());
-        match self.in_order.back() {
-            Some(last) if last.at > due.at => self.others.push(due),
-            _ => self.in_order.push_back(due),
-        }
     }
 
     pub(super) fn len(&self) -> usize {
