@@ -3,6 +3,7 @@
 //! 1. The names that lose nothing by a move go to other hosts, while everything else continues.
 //! 2. The workers stop, and the remaining names are released.
 //! 3. The agent stays for a moment. Other hosts still send to it, and those that stop too need its replica for their last saves.
+//!    It also passes the messages that its actors have not handled to their next instances.
 
 use odeon_protocol::{Time, limits::STOP_GRACE};
 use std::time::Duration;
@@ -18,6 +19,8 @@ pub struct Shutdown {
     began: Time,
     last_moved: Option<Time>,
     workers_ended: Option<Time>,
+    /// The last time after that at which messages were held.
+    last_held: Option<Time>,
 }
 
 /// What the other hosts need from a host whose workers have ended.
@@ -29,13 +32,15 @@ pub struct Neighbours {
     pub are_saving: bool,
     /// Whether frames for them are queued.
     pub await_frames: bool,
+    /// Whether this host holds messages for names, whose next instances may start on them.
+    pub await_held: bool,
 }
 
 impl Shutdown {
     /// Begins a shutdown. `is_sent_to` means that other hosts may still place durable actors here.
     #[must_use]
     pub fn new(now: Time, is_sent_to: bool) -> Self {
-        Self { began: now, last_moved: is_sent_to.then_some(now), workers_ended: None }
+        Self { began: now, last_moved: is_sent_to.then_some(now), workers_ended: None, last_held: None }
     }
 
     /// Returns whether there is still time for moves.
@@ -54,11 +59,16 @@ impl Shutdown {
 
     /// Returns whether the agent may exit. The first call marks the end of the last worker.
     pub fn is_finished(&mut self, now: Time, neighbours: Neighbours, has_released_names: bool) -> bool {
-        let waited = now.since(*self.workers_ended.get_or_insert(now));
+        let workers_ended = *self.workers_ended.get_or_insert(now);
+        if neighbours.await_held && now.since(workers_ended) < STOP_GRACE {
+            self.last_held = Some(now);
+            return false;
+        }
+        let waited = now.since(self.last_held.unwrap_or(workers_ended));
         if neighbours.need_this_host && waited < if neighbours.are_saving { STOP_GRACE } else { LINGER } {
             return false;
         }
-        has_released_names && !(neighbours.need_this_host && neighbours.await_frames) || waited >= RELEASE_TIMEOUT
+        has_released_names && !neighbours.await_frames || waited >= RELEASE_TIMEOUT
     }
 }
 
@@ -85,9 +95,18 @@ mod tests {
             (needed, true, 1),
             (Neighbours { await_frames: true, ..needed }, true, 2),
             (Neighbours { are_saving: true, ..needed }, true, 10),
+            (Neighbours { await_frames: true, ..Neighbours::default() }, true, 2),
+            (Neighbours { await_held: true, ..Neighbours::default() }, true, 10),
         ] {
             let mut shutdown = Shutdown::new(second(0), false);
             assert_eq!((0..20).find(|now| shutdown.is_finished(second(*now), neighbours, has_released)), Some(seconds));
         }
+    }
+
+    #[test]
+    fn held_messages_get_the_time_to_arrive_after_their_name_is_resolved() {
+        let mut shutdown = Shutdown::new(second(0), false);
+        let neighbours = |now| Neighbours { await_held: now <= 4, await_frames: now > 4, ..Neighbours::default() };
+        assert_eq!((0..20).find(|now| shutdown.is_finished(second(*now), neighbours(*now), true)), Some(6));
     }
 }

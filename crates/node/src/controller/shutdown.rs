@@ -9,6 +9,7 @@ use odeon_cluster::{
 use odeon_protocol::{Reason, api::LeaveReply, control::Refusal, limits::STOP_GRACE};
 use odeon_sys::clock::now;
 use std::time::Duration;
+use tracing::warn;
 
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
@@ -70,15 +71,20 @@ impl Controller {
         others.retain(|host| host.node != self.here.node && host.liveness == Liveness::Up);
         let keeps_a_replica = convention.directory(|directory| directory.state_copies().now.contains(&self.here.node));
         let has_moved = self.evacuation.moves.finished() > 0;
+        let has_neighbours = !others.is_empty() && !is_alone(convention);
+        let (_, held) = self.parts.router.waiting();
         let neighbours = Neighbours {
-            need_this_host: !others.is_empty() && !is_alone(&self.parts.convention) && (has_moved || keeps_a_replica),
+            need_this_host: has_neighbours && (has_moved || keeps_a_replica),
             are_saving: others.iter().any(|host| host.draining && host.types.is_empty() && host.load.workers > 0),
-            await_frames: convention.queued() > 0,
+            await_frames: has_neighbours && convention.queued() > 0,
+            await_held: has_neighbours && held > 0,
         };
         let has_released_names = self.names.is_quiescent();
-        self.evacuation
-            .shutdown
-            .as_mut()
-            .is_some_and(|shutdown| shutdown.is_finished(now(), neighbours, has_released_names))
+        let shutdown = self.evacuation.shutdown.as_mut();
+        let is_finished = shutdown.is_some_and(|shutdown| shutdown.is_finished(now(), neighbours, has_released_names));
+        if is_finished && held > 0 {
+            warn!(count = held, "dropping messages for named actors, because no other host has started these actors");
+        }
+        is_finished
     }
 }

@@ -127,7 +127,7 @@ async fn reconnect(system: &Weak<SystemInner>, agent: &AgentLocation) -> Option<
             && !matches!(error, Error::Unreachable { .. })
         {
             tracing::error!(%error, "stopping the system, because it cannot reconnect");
-            system.upgrade()?.stop().await;
+            system.upgrade()?.stop(None).await;
             return None;
         }
         match async { greet(dialled?, hello(Role::Client)).await }.await {

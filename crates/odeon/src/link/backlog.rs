@@ -8,7 +8,8 @@
 //! - **BL-2.** A backlog takes no tell while it has [`FORWARDED_MAX`] messages.
 //! - **BL-3.** A process that stops sends its backlogs without waiting, before it closes its link.
 //! - **BL-4.** If a handler adds to a backlog, its own message stays unsettled until the backlog has ended. A sender in another process
-//!   is therefore slowed down, and is notified of the loss if this process crashes.
+//!   is therefore slowed down, and is notified of the loss if this process crashes. This does not cover a forward that first waits for
+//!   a commit, or one from a delivery, a reminder or a keyed ask. Those have the guarantees of a tell of the forwarding actor.
 
 use super::{
     Link,
@@ -51,7 +52,7 @@ struct Backlog {
     messages: VecDeque<Unsent>,
     /// The senders that wait until the backlog is empty.
     waiting: Vec<Waker>,
-    /// The messages whose handlers have added to the backlog (BL-4).
+    /// The messages from other processes whose handlers have added to the backlog (BL-4).
     causes: Vec<MessageOrigin>,
 }
 
@@ -100,8 +101,9 @@ impl Backlogs {
     pub(super) fn hold_cause(&self, sender: Serial, name: &str, cause: &dyn Fn() -> MessageOrigin) {
         if self.is_used()
             && let Some(backlog) = self.all.lock().get_mut(&(name.into(), sender))
+            && let remote @ MessageOrigin::Remote(_) = cause()
         {
-            backlog.causes.push(cause());
+            backlog.causes.push(remote);
         }
     }
 

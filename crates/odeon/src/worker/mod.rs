@@ -11,6 +11,7 @@ mod storage;
 pub use hosted::Interpreter;
 
 use crate::{
+    clock,
     error::{Error, Result},
     link::{
         Link, LinkState,
@@ -509,6 +510,7 @@ async fn finished(served: &mut Option<JoinHandle<Result>>) -> Result {
 /// `stopping`, and finally the agent is notified.
 async fn stop(system: &System, link: &Arc<Link>, served: Option<JoinHandle<Result>>) {
     let inner = &system.inner;
+    let killed_at = clock::fine() + clock::nanos(STOP_GRACE);
     // A retired worker can wait longer, because its named actors have already moved.
     let is_draining = *inner.service.borrow() == ServicePhase::Retired && inner.ends_service.load(Ordering::Relaxed);
     let grace = if is_draining { STOP_GRACE / 2 } else { STOP_GRACE / 5 };
@@ -519,7 +521,7 @@ async fn stop(system: &System, link: &Arc<Link>, served: Option<JoinHandle<Resul
         inner.service.send_replace(ServicePhase::Retired);
         drop(timeout(grace, served).await);
     }
-    system.stop().await;
+    inner.stop(Some(killed_at)).await;
     // Wait until the link's thread has sent the last frame.
     let mut state = link.watch();
     let _ = timeout(STOP_GRACE, state.wait_for(|state| matches!(state, LinkState::Lost(_)))).await;

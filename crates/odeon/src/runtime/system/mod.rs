@@ -291,14 +291,14 @@ impl System {
 
     /// Stops all actors in this process after they have handled their queued messages, and then stops the system.
     ///
-    /// Actors that have not stopped after 10 seconds are killed. When an actor calls this method, it returns without waiting, because
-    /// the calling actor is stopped too.
+    /// After 9 seconds, the actors skip their remaining messages, which are returned. After 10 seconds they are killed. When an actor
+    /// calls this method, it returns without waiting, because the calling actor is stopped too.
     pub async fn stop(&self) {
         let inner = self.inner.clone();
         if current::serial(&inner).is_none() {
-            return inner.stop().await;
+            return inner.stop(None).await;
         }
-        drop(self.inner.tokio.spawn(boxed(async move { inner.stop().await })));
+        drop(self.inner.tokio.spawn(boxed(async move { inner.stop(None).await })));
     }
 
     /// Spawns a future on this system's I/O threads. It runs until it completes or the system has stopped.

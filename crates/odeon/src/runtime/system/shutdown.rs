@@ -1,9 +1,12 @@
 //! Stops a system's actors and threads.
 
 use super::SystemInner;
-use crate::runtime::{
-    binding,
-    core::{AnyCell, cell, reply::ReplyRoute},
+use crate::{
+    clock,
+    runtime::{
+        binding,
+        core::{AnyCell, cell, handoff::HANDS_OFF, reply::ReplyRoute},
+    },
 };
 use odeon_protocol::{
     erase::boxed,
@@ -16,18 +19,35 @@ use std::{
 
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
+/// The waves of a program that stops itself. The percentages are of [`STOP_GRACE`].
+const OWN_WAVES: [Wave; 4] = [
+    Wave { actors: Actors::Most, order: Order::FinishQueue, until_percent: 75 },
+    Wave { actors: Actors::All, order: Order::FinishQueue, until_percent: 90 },
+    Wave { actors: Actors::All, order: Order::SkipQueue, until_percent: 100 },
+    Wave { actors: Actors::All, order: Order::Kill, until_percent: 110 },
+];
+
+/// The waves of a worker. The percentages are of the time until its agent kills it. Its actors skip their queues early, because the
+/// messages that were sent within the process would be lost with it, and a running handler has to return first.
+const WORKER_WAVES: [Wave; 5] = [
+    Wave { actors: Actors::Most, order: Order::FinishQueue, until_percent: 50 },
+    Wave { actors: Actors::Most, order: Order::SkipQueue, until_percent: 75 },
+    Wave { actors: Actors::All, order: Order::FinishQueue, until_percent: 85 },
+    Wave { actors: Actors::All, order: Order::SkipQueue, until_percent: 90 },
+    Wave { actors: Actors::All, order: Order::Kill, until_percent: 95 },
+];
+
 impl SystemInner {
     /// Stops the ordinary actors, then the actors that stop last, and then the threads.
-    pub(crate) async fn stop(self: &Arc<Self>) {
+    ///
+    /// `killed_at` is the time of [`clock::fine`] at which the agent kills the process, if it does.
+    pub(crate) async fn stop(self: &Arc<Self>, killed_at: Option<u64>) {
         self.await_held_messages().await;
         self.mark_stopping();
         self.backend().close().await;
-        let waves = [(Wave::Most, STOP_GRACE / 4 * 3), (Wave::All, STOP_GRACE / 4), (Wave::Killed, STOP_GRACE / 10)];
-        for (wave, span) in waves {
-            within(span, self.end_wave(wave), &self.tokio).await;
-            if self.registry.len() == 0 {
-                break;
-            }
+        match killed_at {
+            Some(at) => self.end_actors(&WORKER_WAVES, Duration::from_nanos(at.saturating_sub(clock::fine()))).await,
+            None => self.end_actors(&OWN_WAVES, STOP_GRACE).await,
         }
         within(STOP_GRACE / 2, binding::attempts_cleaned_up(self), &self.tokio).await;
         self.await_relayed_replies().await;
@@ -75,18 +95,36 @@ impl SystemInner {
         }
     }
 
-    async fn end_wave(&self, wave: Wave) {
+    async fn end_actors(&self, waves: &[Wave], time: Duration) {
+        let began = clock::fine();
+        let unheard = || self.counters.unheard.load(Ordering::Relaxed);
+        let mut unheard_after_first_wave = None;
+        for wave in waves {
+            let elapsed = Duration::from_nanos(clock::fine().saturating_sub(began));
+            let left = (time * wave.until_percent / 100).saturating_sub(elapsed);
+            within(left, self.end_wave(wave), &self.tokio).await;
+            if self.registry.len() == 0 {
+                break;
+            }
+            unheard_after_first_wave.get_or_insert_with(unheard);
+        }
+        if let Some(count @ 1..) = unheard_after_first_wave.map(|before| unheard() - before) {
+            tracing::warn!(count, "the system has stopped before its actors had handled all their messages");
+        }
+    }
+
+    async fn end_wave(&self, wave: &Wave) {
         loop {
             let ended = self.emptied.notified();
             tokio::pin!(ended);
             ended.as_mut().enable();
-            let stays = |cell: &Arc<dyn AnyCell>| wave == Wave::Most && cell.head().kind.options.stops_last;
+            let stays = |cell: &Arc<dyn AnyCell>| wave.actors == Actors::Most && cell.head().kind.options.stops_last;
             let (staying, going): (Vec<_>, Vec<_>) = self.registry.all().into_iter().partition(stays);
             self.staying.store(staying.len(), Ordering::SeqCst);
             if going.is_empty() {
                 return;
             }
-            going.iter().for_each(|cell| cell::end(cell, wave == Wave::Killed));
+            going.iter().for_each(|cell| wave.order.give(cell));
             ended.await;
         }
     }
@@ -116,14 +154,40 @@ impl SystemInner {
     }
 }
 
-/// The steps in which a system stops its actors.
+/// One step in which a system stops its actors. It ends early when these actors have exited.
+struct Wave {
+    actors: Actors,
+    order: Order,
+    until_percent: u32,
+}
+
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Wave {
-    /// Stop all actors except those that stop last.
+enum Actors {
+    /// All actors except those that stop last.
     Most,
     All,
-    /// Kill the actors that have not stopped.
-    Killed,
+}
+
+#[derive(Clone, Copy)]
+enum Order {
+    /// Stop after the queued messages.
+    FinishQueue,
+    /// Stop after the running handler. The queued messages go to the name's next instance, or are returned.
+    SkipQueue,
+    Kill,
+}
+
+impl Order {
+    fn give(self, cell: &Arc<dyn AnyCell>) {
+        match self {
+            Self::FinishQueue => cell::end(cell, false),
+            Self::SkipQueue => {
+                cell::end(cell, false);
+                cell::signal(cell, HANDS_OFF);
+            }
+            Self::Kill => cell::end(cell, true),
+        }
+    }
 }
 
 impl Drop for SystemInner {
@@ -145,6 +209,7 @@ async fn within(span: Duration, future: impl Future<Output = ()>, tokio: &tokio:
         let _ = done.send(());
     }));
     let in_time = tokio::select! {
+        biased;
         () = future => true,
         _ = over => false,
     };

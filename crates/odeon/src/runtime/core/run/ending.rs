@@ -100,7 +100,10 @@ impl RunningCell<'_> {
             return Some(self.suspend());
         }
         let has_stop = |entries: &mut Entries| entries.iter_mut().any(|entry| matches!(entry, MailboxEntry::Stop));
-        if has_stop(&mut self.body().batch) || has_stop(&mut self.head.inbox.lock().queue) {
+        // A system that stops orders the hand-over when there is no more time for the queue.
+        if !self.head.system.is_stopping()
+            && (has_stop(&mut self.body().batch) || has_stop(&mut self.head.inbox.lock().queue))
+        {
             // The actor will have no next instance. It stops after its queued messages, as it was told to.
             self.body().checks &= !HANDS_OFF;
             return None;

@@ -1,0 +1,73 @@
+"""A process stops while an actor has more forwarded messages than it can handle in time. This file is also the worker.
+
+`tests/scenarios/hosts/long_queues.rs` has the same tests for Rust.
+"""
+
+import os
+import signal
+import sys
+import time
+from pathlib import Path
+
+import pytest
+
+import odeon
+from hosts import dev_cluster, until
+
+# At 25 a second, they take longer than a worker has to stop.
+COUNT = 600
+
+
+class Item(odeon.Message[None]):
+    number: int
+
+
+class SlowDown(odeon.Message[None]): ...
+
+
+class Sink(odeon.Actor, name="queues.sink"):
+    seconds: float = 0
+
+    def slow_down(self, _: SlowDown) -> None:
+        self.seconds = 0.04
+
+    def item(self, item: Item) -> None:
+        time.sleep(self.seconds)
+        with open(os.environ["HANDLED"], "a") as file:
+            print(item.number, file=file)
+
+
+class Router(odeon.Actor, name="queues.router"):
+    def item(self, item: Item) -> odeon.Deferred:
+        return self.ctx.forward(self.ctx.named(Sink, "a"), item)
+
+
+def stop_the_agent(cluster):
+    os.kill(cluster.hosts[1]["pid"], signal.SIGTERM)
+
+
+def restart_the_worker(cluster):
+    cluster.odeon("--agent", cluster.socket.replace("/h1/", "/h2/"), "workers", "restart", "w1")
+
+
+@pytest.mark.parametrize("stop", [stop_the_agent, restart_the_worker])
+def test_the_next_instance_gets_the_queue(stop, tmp_path):
+    handled = Path(tmp_path, "handled")
+    handled.touch()
+    with dev_cluster(f"{sys.executable} {__file__}", hosts=3, HANDLED=str(handled)) as cluster:
+        router, sink = cluster.system.named(Router, "a"), cluster.system.named(Sink, "a")
+        until(lambda: cluster.run("ask", "queues.router/a", "Item", '{"number": 0}').returncode == 0)
+        for name in ["queues.router/a", "queues.sink/a"]:
+            until(lambda name=name: cluster.run("move", name, "h2").returncode == 0)
+        odeon.block(sink.ask(SlowDown()))
+        for number in range(1, COUNT):
+            odeon.block(router.tell(Item(number)))
+        until(lambda: cluster.odeon("inspect", "queues.router/a")["handled"] == COUNT - 1)
+
+        stop(cluster)
+        until(lambda: len(handled.read_text().split()) >= COUNT)
+        assert [int(number) for number in handled.read_text().split()] == list(range(COUNT))
+
+
+if __name__ == "__main__":
+    odeon.run(Router, Sink, processes=1)
