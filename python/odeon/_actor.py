@@ -50,6 +50,7 @@ class Keywords(TypedDict, total=False):
     within: Duration
     idle: Duration
     expire: Duration
+    keep_keys: Duration
     transactional: bool
     purge: str | Sequence[str]
 
@@ -95,12 +96,13 @@ class ActorOptions:
         self.within = seconds(given["within"]) if "within" in given else None
         self.idle = period(given["idle"]) if "idle" in given else None
         self.expire = period(given["expire"]) if "expire" in given else None
+        self.keep_keys = period(given["keep_keys"]) if "keep_keys" in given else None
         self.transactional = given.get("transactional")
         self.purge = listed(given.get("purge", ()))
         if self.mailbox is not None and self.mailbox < 1:
             raise ValueError("`mailbox` must be at least 1")
         for key in given:
-            if not self.durable and key in ("state", "within", "idle", "expire", "transactional", "purge"):
+            if not self.durable and key in ("state", "within", "idle", "expire", "keep_keys", "transactional", "purge"):
                 raise ValueError(f"`{key}` needs `durable`")
             if self.durable and key in ("stateless", "troupe", "on_stop"):
                 raise ValueError(f"`{key}` cannot be combined with `durable`")
@@ -169,6 +171,7 @@ class Actor:
     | `within="200ms"` | Replies at once, and saves each change after this delay. |
     | `idle="10m"` | Makes the actor dormant after this long without a message. |
     | `expire="90d"` | Deletes the actor after this long without a message. |
+    | `keep_keys="7d"` | Keeps idempotency keys for this long instead of 24 hours, and for at least a minute. |
     | `transactional=False` | Keeps the changes of a handler that fails. |
     | `purge="note"` | Drops a field that earlier versions have saved. It also takes a list. |
 

@@ -169,6 +169,8 @@ fn every_http_error_kind_is_documented() {
 
 /// Returns the strings that are patterns of match arms, such as `a` and `b` in `"a" | "b" => ..`.
 fn string_patterns(function: &str) -> Names {
+    // A long pattern continues on a line that begins with `|`.
+    let function = function.replace("\n            | ", " | ");
     let patterns = function.lines().filter_map(|line| line.trim_start().split_once(" =>"));
     let patterns = patterns.map(|(pattern, _)| pattern).filter(|pattern| pattern.starts_with('"'));
     patterns.flat_map(|pattern| identifiers_after(pattern, "\"")).map(str::to_owned).collect()

@@ -53,6 +53,7 @@ pub fn data(attribute: TokenStream, item: TokenStream) -> TokenStream {
 /// | `durable, within = "200ms"` | Replies at once, and saves each change within 200 ms. A handler that fails keeps its changes. |
 /// | `durable, idle = "10m"` | Deactivates the actor after 10 minutes without a message. The next message reactivates it. |
 /// | `durable, expire = "90d"` | Deletes the actor with its state after 90 days without a message. |
+/// | `durable, keep_keys = "7d"` | Keeps idempotency keys for 7 days instead of 24 hours. |
 /// | `durable, transactional = false` | Keeps the changes of a handler that returns an error. |
 /// | `durable, transactional` | Undoes such a handler even with `within`, and leaves the fields that are not saved as they are. |
 /// | `durable, upgrade_from = Old` | Also loads states that were saved as `Old`, and converts them with `From<Old>`. |

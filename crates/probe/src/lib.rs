@@ -9,6 +9,7 @@
 //! | `probe.board` | a leaderboard in two versions: the workers `probe board-v1` and `probe board-v2` |
 //! | `probe.account` | a balance in many versions, for schema changes |
 //! | `probe.payer`, `probe.alarm` | deliveries and reminders: the worker `probe workflows` |
+//! | `probe.hall` | very many reminders, tasks and idempotency keys in one actor: the worker `probe hall` |
 //! | `probe.speaker`, `probe.audience`, `probe.shard` | topics, streams and routing by key: the worker `probe live` |
 //! | `probe.journal` | numbered rows in a table, in several versions: the worker `probe journal` |
 //! | `probe.desk` | gets stuck, floods other actors and fails on request: the worker `probe incidents` |
@@ -34,6 +35,7 @@ mod crowd;
 mod diary;
 mod echo;
 pub mod flawed;
+pub mod hall;
 pub mod incident;
 pub mod journal;
 pub mod live;

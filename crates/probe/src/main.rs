@@ -9,6 +9,7 @@ fn main() -> odeon::Result {
         Some("board-v2") => probe::board::v2::worker().run(),
         Some("board-flawed") => probe::flawed::worker(&std::env::args().nth(2).unwrap_or_default()).run(),
         Some("account") => probe::account::run(&std::env::args().nth(2).unwrap_or_default(), std::env::args().nth(3)),
+        Some("hall") => probe::hall::worker().run(),
         Some("incidents") => probe::incident::worker().run(),
         Some("journal") => probe::journal::worker(&std::env::args().nth(2).unwrap_or_default()).run(),
         Some("live") => probe::live::worker().run(),

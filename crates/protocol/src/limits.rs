@@ -20,7 +20,7 @@ pub const SHAPES_KEPT_BYTES: usize = 32 << 20;
 /// Fields of this size are reported as a problem.
 pub const STATE_BYTES_LARGE: usize = STATE_BYTES_MAX / 4 * 3;
 const _: () = assert!(
-    STATE_BYTES_MAX + 2 * WORKFLOW_BYTES_MAX + RECEIPTS_BYTES + 3 * IDEMPOTENCY_BYTES_MAX + OVERFLOW_PAUSE_BYTES
+    STATE_BYTES_MAX + OUTBOX_RECORD_BYTES + REJECTED_BYTES + 2 * RECORD_KEYS_BYTES_MAX + OVERFLOW_ROOT_BYTES_MAX
         < SAVE_BYTES_MAX,
     "the bookkeeping must never make a state too large"
 );
@@ -284,14 +284,16 @@ pub const HANDLER_SERIES_MAX: usize = 500;
 
 /// The maximum number of deliveries that one actor has in flight. At most half of them are retries after a timeout.
 pub const DELIVERIES_IN_FLIGHT_MAX: usize = 64;
-/// The size at which an actor's receipts overflow.
-pub const RECEIPTS_BYTES: usize = 1 << 20;
+/// The size of the deliveries in an actor's record. Further ones wait in its backlog.
+pub const OUTBOX_RECORD_BYTES: usize = 1 << 20;
+/// The size of the idempotency keys that cannot leave their record, because their replies are deferred or their actor does not exist.
+pub const RECORD_KEYS_BYTES_MAX: usize = 256 << 10;
 /// An actor takes no messages that could change it while this much of its overflow is not in pages.
 pub const OVERFLOW_BUFFER_BYTES: usize = 2 << 20;
 /// Beyond this, it also stops removing entries from its overflow, because a removal takes room until it is flushed.
 pub const OVERFLOW_PAUSE_BYTES: usize = OVERFLOW_BUFFER_BYTES + OVERFLOW_CHANGES_BYTES_MAX;
 /// The room that a saved state has for the root of its overflow.
-pub const OVERFLOW_ROOT_BYTES_MAX: usize = 6 << 20;
+pub const OVERFLOW_ROOT_BYTES_MAX: usize = 7 << 20;
 /// How long after its sender has lost track of it an attempt of a delivery may still arrive.
 ///
 /// It is four times as long as a cluster waits before it declares an unreachable host dead and discards the messages from that host.
@@ -308,12 +310,12 @@ pub const REPORT_INTERVAL: Duration = Duration::from_secs(60);
 pub const TASK_CONCURRENCY: u32 = 256;
 /// The timeout of one attempt, unless the task sets `timeout`.
 pub const TASK_TIMEOUT: Duration = Duration::from_secs(600);
-/// Every idempotency key is kept for at least this long.
-pub const IDEMPOTENCY_KEPT_MIN: Duration = Duration::from_secs(60);
-/// The latest [`IDEMPOTENCY_KEYS_KEPT`] keys of an actor are kept for this long, if they fit into half of [`IDEMPOTENCY_BYTES_MAX`].
+/// How many tasks of one function an actor commits as active beyond its `concurrency`, so that they need not wait for a commit.
+pub const TASKS_AHEAD: usize = 256;
+/// An idempotency key is kept for this long, unless its actor's type sets `keep_keys`.
 pub const IDEMPOTENCY_KEPT: Duration = Duration::from_secs(24 * 3600);
-/// See [`IDEMPOTENCY_KEPT`].
-pub const IDEMPOTENCY_KEYS_KEPT: usize = 256;
+/// A shorter `keep_keys` counts as this, because automatic retries rely on it.
+pub const IDEMPOTENCY_KEPT_MIN: Duration = Duration::from_secs(60);
 /// A host whose clock differs from the voters' median by more than this uses the median for reminders and expiry.
 pub const CLOCK_SKEW_MAX: Duration = Duration::from_secs(60);
 /// The maximum number of entries in one page of the due index.

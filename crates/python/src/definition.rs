@@ -85,6 +85,7 @@ struct ActorOptions {
     within: Option<Seconds>,
     idle: Option<Seconds>,
     expire: Option<Seconds>,
+    keep_keys: Option<Seconds>,
     purge: Vec<String>,
 }
 
@@ -215,6 +216,7 @@ impl ActorOptions {
             within: self.within.map(Into::into),
             idle: self.idle.map(Into::into),
             expire: self.expire.map(Into::into),
+            keep_keys: self.keep_keys.map(Into::into),
             has_unsaved_fields: state.has_unsaved_fields,
             blank: state,
         }

@@ -75,10 +75,10 @@ where
 /// seed pass, the search continues, and the test prints the new seed.
 const fn recorded_seed(fault: Fault) -> u64 {
     match fault {
-        Fault::AnswerBeforeSave => 194,
+        Fault::AnswerBeforeSave => 196,
         Fault::AnswersGivenUp => 14,
         Fault::DedupeOff => 1,
-        Fault::DeliverBeforeSave => 35,
+        Fault::DeliverBeforeSave => 47,
         Fault::EpochsNotReserved => 5,
         Fault::FenceBeforeSave => 53,
         Fault::ForwardInsteadOfBounce => 1,
@@ -86,7 +86,7 @@ const fn recorded_seed(fault: Fault) -> u64 {
         Fault::NoCatchUp => 44,
         Fault::ReleaseBeforeSave => 5,
         Fault::ResendToNewerBoot => 11,
-        Fault::SendBeforeSave => 21,
+        Fault::SendBeforeSave => 31,
         Fault::SettleOnReceipt => 1,
         Fault::TaskBeforeSave => 9,
         _ => 0,
@@ -97,7 +97,7 @@ const fn recorded_seed(fault: Fault) -> u64 {
 ///
 /// # Panics
 /// Panics if no seed fails, or if the seed also fails without the fault.
-pub fn first_to_find<R, B: Display>(fault: Fault, run: fn(u64) -> Result<R, B>) -> (u64, B) {
+pub fn first_to_find<R, B: Display>(fault: Fault, run: impl Fn(u64) -> Result<R, B>) -> (u64, B) {
     planted::plant(Some(fault));
     let start = recorded_seed(fault);
     let found = (start..1000).chain(0..start).find_map(|seed| run(seed).err().map(|found| (seed, found)));

@@ -1,6 +1,7 @@
 //! Deliveries, reminders, tasks, idempotency keys and deletion on real processes. `.ci/long workflows` runs the tests in `scale`.
 
 pub(crate) mod clients;
+mod large;
 mod operations;
 pub(crate) mod payments;
 mod scale;

@@ -7,9 +7,6 @@ use odeon_protocol::{
     limits::{STATE_BYTES_LARGE, STATE_BYTES_MAX, WORK_STUCK},
 };
 
-/// A task that has been delayed or interrupted less often is not a problem, because calls to other services fail now and then.
-const STUCK_TASK_DELAYS: u32 = 3;
-
 /// Returns the problems of an actor, at most one of each kind. `wake_error` tells why the actor does not run, if it does not.
 #[must_use]
 pub fn of_state(name: &str, state: &[u8], wake_error: Option<&str>, now: UnixMillis) -> Vec<Problem> {
@@ -66,7 +63,7 @@ fn cancelled_deletion(name: &str, record: &WorkflowRecord) -> Option<Problem> {
     let cause = format!("the deletion of {name} was cancelled, because {}", cancelled.cause);
     let first = match cancelled.cause {
         CancellationCause::Rejected if !record.rejected.is_empty() => ", and retry or discard its rejected deliveries",
-        CancellationCause::FailedTask if !record.tasks.is_empty() => ", and retry or cancel its failed tasks",
+        CancellationCause::FailedTask if record.task_count() > 0 => ", and retry or cancel its failed tasks",
         _ => "",
     };
     let remedy = format!(
@@ -93,18 +90,20 @@ fn reminder(name: &str, record: &WorkflowRecord, wake_error: Option<&str>) -> Op
         .as_ref()
         .map(|error| format!("it has failed {}: {error}", many(reminder.failures as usize, "time")));
     let why = wake_error.or(failed.as_deref()).unwrap_or("its handler has not finished, or the actor is busy");
-    let others = and_more(record.reminders.iter().filter(|(other, of)| *other != key && of.failures > 0).count());
+    let failing = record.reminders.iter().filter(|(other, of)| *other != key && of.failures > 0);
+    let others = and_more(failing.count().saturating_add(record.overflow.failing_reminders));
     let cause = format!("the reminder {key:?} of {name} is overdue{others}: {why}");
     let remedy = remedy(name, "reminders cancel", key, wake_error.is_none());
     Some(Problem::new(ProblemKind::StuckReminder, name, cause, remedy).since(reminder.due))
 }
 
 fn task(name: &str, record: &WorkflowRecord, wake_error: Option<&str>) -> Option<Problem> {
-    let is_stuck = |task: &StoredTask| wake_error.is_some() || task.delays.max(task.crashes) >= STUCK_TASK_DELAYS;
+    let is_stuck = |task: &StoredTask| wake_error.is_some() || task.is_stuck();
     let stuck = record.tasks.iter().filter(|(_, task)| is_stuck(task));
     let (key, task) = stuck.clone().min_by_key(|(_, task)| (task.result().is_some(), task.made_at))?;
     let attempts = many(task.attempts as usize, "attempt");
-    let others = and_more(stuck.count() - 1);
+    let in_table = if wake_error.is_some() { record.overflow.tasks } else { record.overflow.stuck_tasks };
+    let others = and_more(in_table.saturating_add(stuck.count() - 1));
     let why = wake_error.or(task.error.as_deref())?;
     let status = if task.has_failed() { "has failed" } else { "is stuck" };
     let skipped = match task.skipped_runs {
@@ -131,9 +130,11 @@ fn deletion(name: &str, record: &WorkflowRecord, wake_error: Option<&str>) -> Op
         (Some(error), ..) => error.to_owned(),
         (_, Some(delivery), _) => format!("it waits for its delivery to {}", delivery.receiver()),
         _ if !record.is_deleting => "it has expired, but has not run since".to_owned(),
-        _ if !record.tasks.is_empty() => format!("it waits for {}", many(record.tasks.len(), "task")),
+        _ if record.task_count() > 0 => format!("it waits for {}", many(record.task_count(), "task")),
         (.., Some(((sender, _), _))) => format!("it waits for {sender} to finish a delivery"),
-        _ if !record.overflow.is_empty() => "it waits for many deliveries to finish".to_owned(),
+        _ if record.overflow.deliveries > 0 || record.overflow.receipts > 0 => {
+            "it waits for many deliveries to finish".to_owned()
+        }
         _ => "a restart has interrupted a delivery to it, so it waits for two minutes".to_owned(),
     };
     let remedy =

@@ -4,7 +4,7 @@ use super::{
     Key, KeyRange, Page, PageSource, Row, TableError, TableRoot, merge,
     paths::{Subtree, read_pages},
 };
-use odeon_protocol::limits::TABLE_BATCH_BYTES;
+use odeon_protocol::limits::{TABLE_BATCH_BYTES, TABLE_PAGES_PER_REQUEST};
 use std::{
     mem,
     ops::{Bound, RangeBounds},
@@ -57,6 +57,14 @@ impl<'a> Cursor<'a> {
             }
         }
         Ok(mem::take(&mut self.has_only_buffer).then(|| self.rows(&self.range, &[])))
+    }
+
+    /// Reads the next pages with one request, so that a source with a cache has them. [`Self::next_rows`] reports their errors.
+    pub async fn read_ahead(&self, source: &impl PageSource) {
+        let next = &self.pending[self.pending.len().saturating_sub(TABLE_PAGES_PER_REQUEST)..];
+        if let Some(table) = self.root.id() {
+            drop(read_pages(source, table, next).await);
+        }
     }
 
     /// Moves past the page that could not be read, for the recovery of a damaged table. Returns the buffered rows that belong to it.

@@ -2,11 +2,11 @@
 //!
 //! A handler that aborts or runs out of memory leaves no error, so the next instance would run it again at once. Late work therefore
 //! commits a note before each attempt, and the outcome removes it. An instance that loads such a note backs off and reports the work.
-//! Work that is on time costs no additional save.
+//! Work that is on time costs no additional save, and a backlog shares one save among many notes.
 //!
 //! This module has the rules for reminders. Those for deliveries are in `outbox::suspects`.
 
-use super::{Reminder, UnixMillis, WorkflowRecord, after, backoff, millis, reminders};
+use super::{Reminder, UnixMillis, WorkflowRecord, after, backoff, millis, reminders, take_for_one_save};
 use odeon_protocol::hash::fnv1a_from;
 use std::{sync::Arc, time::Duration};
 
@@ -14,6 +14,8 @@ use std::{sync::Arc, time::Duration};
 const LATE_AFTER: Duration = Duration::from_secs(6);
 /// Even half of it lets a worker run for long enough that its agent resets the backoff of its restarts.
 const DELAY: Duration = Duration::from_secs(5);
+/// This many late reminders share one note. After a crash, each of them needs a save of its own.
+const ANNOUNCED_MAX: usize = 128;
 /// The `retry_at` of a reminder whose attempt has begun. As a time it is in the past, so the reminder stays due.
 const ATTEMPT_BEGUN: UnixMillis = 1;
 
@@ -29,36 +31,51 @@ pub(super) fn delay(attempts: u32, longest: Duration, seed: impl IntoIterator<It
     Duration::from_millis(delay - hash % (delay / 2 + 1))
 }
 
-/// Notes the attempt of the next reminder if it is late, and returns its key. The attempt has to wait for the commit of that note.
-pub fn announce_reminder(record: &mut WorkflowRecord, now: UnixMillis) -> Option<Arc<str>> {
-    let (key, reminder) = record.reminders.iter_mut().min_by_key(|(_, reminder)| reminder.next_attempt())?;
-    (reminder.next_attempt() <= now && is_late(reminder.due, now) && reminder.retry_at != ATTEMPT_BEGUN).then(|| {
-        reminder.retry_at = ATTEMPT_BEGUN;
-        key.clone()
-    })
+/// Notes the attempts of the next reminders if they are late, and returns their keys. The attempts have to wait for the commit of that.
+///
+/// A reminder that has failed is announced alone, so that a further crash counts only against its cause.
+pub fn announce_reminders(record: &mut WorkflowRecord, now: UnixMillis) -> Vec<Arc<str>> {
+    let all = &record.reminders;
+    let due = all.index().by_attempt.iter().take_while(|(at, _)| *at <= now).map(|(_, key)| key);
+    let mut late = due.take_while(|key| is_late(all[*key].due, now) && all[*key].retry_at != ATTEMPT_BEGUN).peekable();
+    let keys = match late.next_if(|key| all[*key].failures > 0) {
+        Some(key) => vec![key.clone()],
+        None => take_for_one_save(all, late.take_while(|key| all[*key].failures == 0).take(ANNOUNCED_MAX)),
+    };
+    keys.iter().for_each(|key| _ = record.reminders.update(key, |reminder| reminder.retry_at = ATTEMPT_BEGUN));
+    keys
+}
+
+fn announced(record: &WorkflowRecord) -> Vec<Arc<str>> {
+    let retries = record.reminders.index().by_retry.iter();
+    retries.take_while(|(at, _)| *at == ATTEMPT_BEGUN).map(|(_, key)| key.clone()).collect()
 }
 
 /// Removes the notes when the actor stops between two messages, because their attempts have not begun.
 pub fn withdraw_reminders(record: &mut WorkflowRecord) {
-    let announced = record.reminders.values_mut().filter(|reminder| reminder.retry_at == ATTEMPT_BEGUN);
-    announced.for_each(|reminder| reminder.retry_at = 0);
+    announced(record).iter().for_each(|key| _ = record.reminders.update(key, |reminder| reminder.retry_at = 0));
 }
 
 /// Counts a failure for each reminder whose attempt an earlier instance has not finished. Returns whether there was any.
 pub fn fail_unfinished_reminders(record: &mut WorkflowRecord, actor: &str, now: UnixMillis) -> bool {
-    let mut has_any = false;
-    for (key, reminder) in record.reminders.iter_mut().filter(|(_, reminder)| reminder.retry_at == ATTEMPT_BEGUN) {
-        let Reminder { failures, retry_at, error, .. } = reminder;
-        *failures = failures.saturating_add(1);
-        let seed = actor.bytes().chain(key.bytes());
-        // One interruption is usually an unrelated crash, and a delay would let later reminders overtake this one.
-        *retry_at = if *failures == 1 { 0 } else { after(now, delay(*failures - 1, reminders::RETRY_DELAY_MAX, seed)) };
-        *error = Some(
-            "the actor has ended during the attempt. If that recurs, the handler may be crashing its worker".to_owned(),
-        );
-        has_any = true;
+    let keys = announced(record);
+    for key in &keys {
+        record.reminders.update(key, |reminder| fail_unfinished(reminder, actor.bytes().chain(key.bytes()), now));
     }
-    has_any
+    !keys.is_empty()
+}
+
+fn fail_unfinished(
+    Reminder { failures, retry_at, error, .. }: &mut Reminder,
+    seed: impl Iterator<Item = u8>,
+    now: UnixMillis,
+) {
+    *failures = failures.saturating_add(1);
+    // One interruption is usually an unrelated crash, and a delay would let later reminders overtake this one.
+    *retry_at = if *failures == 1 { 0 } else { after(now, delay(*failures - 1, reminders::RETRY_DELAY_MAX, seed)) };
+    *error = Some(
+        "the actor has ended during the attempt. If that recurs, the handler may be crashing its worker".to_owned(),
+    );
 }
 
 #[cfg(test)]
@@ -71,6 +88,28 @@ mod tests {
         let mut record = WorkflowRecord::default();
         reminders::set(&mut record, "r".into(), message(1), due, 3_600_000, false);
         record
+    }
+
+    fn announce_reminder(record: &mut WorkflowRecord, now: UnixMillis) -> Option<Arc<str>> {
+        announce_reminders(record, now).pop()
+    }
+
+    #[test]
+    fn a_backlog_shares_its_notes_until_a_crash_and_then_only_the_cause_backs_off() {
+        let mut record = WorkflowRecord::default();
+        (0..300).for_each(|due| reminders::set(&mut record, due.to_string().into(), message(1), due, 0, false));
+        let now = after(300, LATE_AFTER);
+        let mut notes = Vec::new();
+        while reminders::first_due(&record, now).is_some() {
+            notes.extend(Some(announce_reminders(&mut record, now).len()).filter(|count| *count > 0));
+            if reminders::first_due(&record, now).is_some_and(|key| &**key == "253") {
+                fail_unfinished_reminders(&mut record, "t/a", now);
+            } else {
+                reminders::take_due(&mut record, now);
+            }
+        }
+        assert_eq!(notes, [128, 128, 1, 1, 1, 44]);
+        assert_eq!((record.reminders.len(), record.reminders["253"].failures), (1, 2));
     }
 
     #[test]

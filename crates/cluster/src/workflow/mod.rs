@@ -4,7 +4,7 @@
 //! |---|---|
 //! | [`outbox`] | the sender's side of a delivery: when to send, to repeat, to give up and to release |
 //! | [`receipts`] | the receiver's side: recognizing repeats and keeping the order |
-//! | [`overflow`] | stores the deliveries and receipts that do not fit into the record |
+//! | [`overflow`] | keeps the entries of a large record as rows of a table |
 //! | [`deletion`] | the beginning and the cancellation of a deletion |
 //! | [`reminders`] | schedules, retries and expiry |
 //! | [`tasks`] | the attempts and outcomes of durable tasks |
@@ -44,6 +44,7 @@
 //! - **WF-12.** A rejected delivery leaves the record only for the `returned` hook, or at an operator's request.
 //! - **WF-13.** The crash of a worker counts as a task's attempt only if no other suspected task was running in that worker.
 //! - **WF-14.** Until a message has succeeded, the keys and receipts of the failed ones are stored as a placeholder, which ends with them.
+//! - **WF-15.** An idempotency key is kept for its whole retention. A key whose row cannot be read never counts as new.
 
 pub mod clock;
 pub mod crashes;
@@ -82,4 +83,16 @@ const LATEST: UnixMillis = i64::MAX.unsigned_abs();
 /// Returns the delay that starts at `first` and doubles with each further failure.
 fn backoff(first: Duration, failures: u32, max: Duration) -> Duration {
     first.saturating_mul(1 << failures.saturating_sub(1).min(30)).min(max)
+}
+
+/// Returns the first keys whose entries may change together. Each changed entry takes room in the next save.
+fn take_for_one_save<'a, V: Entry>(all: &'a Entries<V>, keys: impl Iterator<Item = &'a V::Key>) -> Vec<V::Key> {
+    const BYTES: usize = 64 << 10;
+    let mut bytes = 0;
+    let fits = |key: &&V::Key| {
+        let before = bytes;
+        bytes += all[*key].size(key);
+        before < BYTES
+    };
+    keys.take_while(fits).cloned().collect()
 }

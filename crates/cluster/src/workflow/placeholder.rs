@@ -1,7 +1,6 @@
 //! Decides what is stored for an actor whose messages were all refused or undone, and for how long (WF-14).
 
-use super::{UnixMillis, WorkflowRecord, after};
-use odeon_protocol::limits::IDEMPOTENCY_KEPT;
+use super::{Receipt, UnixMillis, WorkflowRecord, after, replies::is_live};
 use std::time::Duration;
 
 /// An actor deletes an empty placeholder at once. It is woken for that after this long, in case it has crashed before.
@@ -15,21 +14,21 @@ pub struct Placeholder {
 }
 
 impl Placeholder {
-    /// Takes the keys and the receipts of a record. Returns `None` if it has other work, or more receipts than a placeholder can hold.
+    /// Takes the keys and the receipts of a record. Returns `None` if it has other work, or a table.
     #[must_use]
     pub fn of(whole: &WorkflowRecord, now: UnixMillis) -> Option<Self> {
-        if whole.is_delivering() || whole.needs_operator() || !whole.tasks.is_empty() || !whole.overflow.is_empty() {
+        if whole.is_delivering() || whole.needs_operator() || !whole.tasks.is_empty() || whole.overflow.has_table {
             return None;
         }
-        let mut record = WorkflowRecord {
-            receipts: whole.receipts.clone(),
-            replies: whole.replies.clone(),
+        let is_needed = |receipt: &Receipt| receipt.expires_at.is_none_or(|end| now < end);
+        let receipts = whole.receipts.iter().filter(|(_, receipt)| is_needed(receipt));
+        let record = WorkflowRecord {
+            receipts: receipts.map(|(key, receipt)| (key.clone(), receipt.clone())).collect(),
+            replies: whole.replies.iter().filter(|reply| is_live(whole, reply.at, now)).cloned().collect(),
+            keys: whole.keys.clone(),
             shapes: whole.shapes.clone(),
-            merged_until: whole.merged_until,
             ..WorkflowRecord::default()
         };
-        record.receipts.retain(|_, receipt| receipt.expires_at.is_none_or(|end| now < end));
-        record.replies.retain(|reply| now < after(reply.at, IDEMPOTENCY_KEPT));
         Some(Self { record, now })
     }
 
@@ -48,7 +47,7 @@ impl Placeholder {
     /// Returns when the last entry ends. A release wakes the actor by itself.
     fn end(&self) -> Option<UnixMillis> {
         let receipts = self.record.receipts.values().filter_map(|receipt| receipt.expires_at);
-        let keys = self.record.replies.iter().map(|reply| after(reply.at, IDEMPOTENCY_KEPT));
+        let keys = self.record.replies.iter().map(|reply| after(reply.at, self.record.keys.kept()));
         let end = receipts.chain(keys).max().unwrap_or_else(|| after(self.now, EMPTY_KEPT));
         (!self.awaits_release()).then_some(end)
     }
@@ -64,7 +63,8 @@ impl Placeholder {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::workflow::{DeliveryId, Expiry, Overflow, Receipt, due_of, millis, replies};
+    use crate::workflow::{DeliveryId, Expiry, Overflow, due_of, millis, replies};
+    use odeon_protocol::limits::IDEMPOTENCY_KEPT;
 
     fn with_receipt(expires_at: Option<UnixMillis>) -> WorkflowRecord {
         let key = ("t/sender".into(), DeliveryId { epoch: 1, number: 1 });
@@ -92,7 +92,7 @@ mod tests {
     #[test]
     fn a_receipt_is_kept_until_it_is_released() {
         assert_eq!(due(&with_receipt(None), UnixMillis::MAX), None);
-        let overflow = Overflow { deliveries: 0, receipts: 1 };
+        let overflow = Overflow { has_table: true, ..Overflow::default() };
         assert!(Placeholder::of(&WorkflowRecord { overflow, ..WorkflowRecord::default() }, 0).is_none());
     }
 }

@@ -20,12 +20,17 @@ pub fn set(
     period: u64,
     is_starting: bool,
 ) {
-    match record.reminders.get_mut(&key) {
-        Some(existing) if existing.period == period && existing.cron.is_none() && (is_starting || period > 0) => {
-            existing.message = message
-        }
-        _ => drop(record.reminders.insert(key, Reminder::new(message, due.min(LATEST), period))),
-    }
+    let keeps_its_time = |old: &Reminder| old.period == period && old.cron.is_none() && (is_starting || period > 0);
+    put(record, key, Reminder::new(message, due.min(LATEST), period), keeps_its_time);
+}
+
+fn put(record: &mut WorkflowRecord, key: Arc<str>, new: Reminder, keeps_its_time: impl FnOnce(&Reminder) -> bool) {
+    let reminder = match record.reminders.get(&key).filter(|old| keeps_its_time(old)) {
+        Some(old) if old.message == new.message => return,
+        Some(old) => Reminder { message: new.message, ..old.clone() },
+        None => new,
+    };
+    record.reminders.insert(key, reminder);
 }
 
 /// Sets a cron reminder. An existing one keeps its due time if it has the same schedule, so that an overdue one still fires.
@@ -36,23 +41,26 @@ pub fn set_cron(
     due: UnixMillis,
     cron: Arc<CronSchedule>,
 ) {
-    match record.reminders.get_mut(&key) {
-        Some(existing) if existing.cron.as_ref() == Some(&cron) => existing.message = message,
-        _ => drop(record.reminders.insert(key, Reminder { cron: Some(cron), ..Reminder::new(message, due, 0) })),
-    }
+    let new = Reminder { cron: Some(cron.clone()), ..Reminder::new(message, due, 0) };
+    put(record, key, new, |old| old.cron.as_ref() == Some(&cron));
 }
 
 /// Returns when the next reminder fires.
 #[must_use]
 pub fn next(record: &WorkflowRecord) -> Option<UnixMillis> {
-    record.reminders.values().map(Reminder::next_attempt).min()
+    record.reminders.index().by_attempt.first().map(|(at, _)| *at)
+}
+
+/// Returns the key of the earliest reminder that is due.
+#[must_use]
+pub fn first_due(record: &WorkflowRecord, now: UnixMillis) -> Option<&Arc<str>> {
+    record.reminders.index().by_attempt.first().filter(|(at, _)| *at <= now).map(|(_, key)| key)
 }
 
 /// Takes the earliest reminder that is due. One with a period stays, with the first due time of its schedule that is in the future.
 /// The caller sets a cron reminder again, because that needs the time zone database.
 pub fn take_due(record: &mut WorkflowRecord, now: UnixMillis) -> Option<(Arc<str>, Reminder)> {
-    let (key, _) = record.reminders.iter().min_by_key(|(_, reminder)| reminder.next_attempt())?;
-    let key = Some(key.clone()).filter(|key| record.reminders[key].next_attempt() <= now)?;
+    let key = first_due(record, now)?.clone();
     let reminder = record.reminders.remove(&key)?;
     if let Some(missed) = now.saturating_sub(reminder.due).checked_div(reminder.period) {
         let due = reminder.due.saturating_add((missed + 1).saturating_mul(reminder.period));

@@ -1,13 +1,10 @@
-//! Decides whether an ask with an idempotency key is new, and how long its reply is kept.
+//! Decides whether an ask with an idempotency key is new, and how long its reply is kept (WF-15).
 
-use super::{StoredReply, StoredValue, UnixMillis, WorkflowRecord, after};
+use super::{StoredReply, StoredValue, UnixMillis, WorkflowRecord, after, millis};
 use odeon_protocol::limits::{
-    IDEMPOTENCY_BYTES_MAX, IDEMPOTENCY_KEPT, IDEMPOTENCY_KEPT_MIN, IDEMPOTENCY_KEYS_KEPT, STORED_REPLY_BYTES_MAX,
+    IDEMPOTENCY_KEPT_MIN, IDEMPOTENCY_KEYS_MAX, RECORD_KEYS_BYTES_MAX, STORED_REPLY_BYTES_MAX,
 };
-use std::sync::Arc;
-
-/// The size of a stored reply without its key and its value, roughly.
-const REPLY_BYTES: usize = 30;
+use std::{sync::Arc, time::Duration};
 
 /// Identifies a message by two hashes of 32 bits each. Two messages are the same if either hash is equal.
 ///
@@ -37,9 +34,47 @@ impl MessageHash {
 
 /// Returns the stored hash of a key if its message had these bytes, so that an exact repeat need not be deserialized.
 #[must_use]
-pub fn hash_of_repeat(record: &WorkflowRecord, key: &str, of_bytes: u64) -> Option<MessageHash> {
-    let stored = record.replies.iter().rev().find(|reply| *reply.key == *key)?;
-    Some(MessageHash(stored.message_hash)).filter(|stored| stored.has_same_bytes(of_bytes))
+pub fn hash_of_repeat(earlier: &StoredReply, of_bytes: u64) -> Option<MessageHash> {
+    Some(MessageHash(earlier.message_hash)).filter(|stored| stored.has_same_bytes(of_bytes))
+}
+
+/// Applies the `keep_keys` of the running build. It also holds for the keys that are already stored.
+pub fn apply_retention(record: &mut WorkflowRecord, kept: Option<Duration>) {
+    record.keys.kept_millis = kept.map_or(0, |kept| millis(kept.max(IDEMPOTENCY_KEPT_MIN)));
+}
+
+/// Returns whether a key that was used at this time is still kept.
+#[must_use]
+pub fn is_live(record: &WorkflowRecord, used_at: UnixMillis, now: UnixMillis) -> bool {
+    now < after(used_at, record.keys.kept())
+}
+
+/// Drops the keys in the record that have expired. One whose reply is still deferred stays.
+pub fn expire(record: &mut WorkflowRecord, now: UnixMillis) {
+    let kept = record.keys.kept();
+    record.replies.retain(|reply| reply.outcome.is_none() || now < after(reply.at, kept));
+}
+
+/// Gives this error to the keys whose deferred replies an earlier instance has not sent.
+pub fn fail_deferred(record: &mut WorkflowRecord, error: impl Fn() -> String) {
+    record.replies.iter_mut().for_each(|reply| _ = reply.outcome.get_or_insert_with(|| Err(error())));
+}
+
+/// Returns the other spelling of a key from HTTP. The header's standard form is `"abc"`, but many clients send `abc`.
+///
+/// The agent does not remove the quotes, because stored keys may have them, and a repeat must match such a key.
+#[must_use]
+pub fn other_spelling(key: &str) -> Arc<str> {
+    let quote = |plain: &str| format!("\"{}\"", plain.replace('\\', r"\\").replace('"', r#"\""#));
+    let inner = key.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
+    let plain = inner.map(|inner| inner.replace(r#"\""#, "\"").replace(r"\\", r"\"));
+    plain.filter(|plain| quote(plain) == *key).unwrap_or_else(|| quote(key)).into()
+}
+
+/// Finds a key in the record.
+#[must_use]
+pub fn find<'a>(record: &'a WorkflowRecord, key: &str) -> Option<&'a StoredReply> {
+    record.replies.iter().rev().find(|reply| *reply.key == *key)
 }
 
 /// The decision about a keyed ask.
@@ -51,41 +86,24 @@ pub enum KeyAdmission {
     Repeat(Option<Result<StoredValue, String>>),
     /// The key was used for another message.
     Conflict,
-    /// There is no room, because too many keys were used within [`IDEMPOTENCY_KEPT_MIN`].
-    Full,
+    /// The actor has [`IDEMPOTENCY_KEYS_MAX`] keys.
+    TooMany,
+    /// The record is full of keys that cannot move to the table.
+    RecordFull,
 }
 
-/// Drops the keys that need not be kept any longer, and decides about an ask.
-pub fn admit(record: &mut WorkflowRecord, key: &str, message: MessageHash, now: UnixMillis) -> KeyAdmission {
-    let replies = &mut record.replies;
-    match replies.iter().rev().find(|reply| *reply.key == *key && now < after(reply.at, IDEMPOTENCY_KEPT)) {
-        Some(reply) if message.matches(reply.message_hash) => return KeyAdmission::Repeat(reply.outcome.clone()),
-        Some(_) => return KeyAdmission::Conflict,
-        None => {}
-    }
-    let mut bytes: usize = replies.iter().map(size_of_reply).sum();
-    while let Some(oldest) = replies.front() {
-        let has_room = replies.len() < IDEMPOTENCY_KEYS_KEPT && bytes < IDEMPOTENCY_BYTES_MAX / 2;
-        if now < after(oldest.at, if has_room { IDEMPOTENCY_KEPT } else { IDEMPOTENCY_KEPT_MIN }) {
-            break;
-        }
-        bytes -= size_of_reply(oldest);
-        replies.pop_front();
-    }
-    if bytes < IDEMPOTENCY_BYTES_MAX { KeyAdmission::New } else { KeyAdmission::Full }
-}
-
-/// Returns the spelling under which a key from HTTP is stored. The header's standard form is `"abc"`, but many clients send `abc`.
-///
-/// The agent does not remove the quotes, because stored keys may have them, and a repeat must match such a key.
+/// Decides about an ask. `earlier` is the earlier use of its key, if that is still kept.
 #[must_use]
-pub fn stored_spelling(record: &WorkflowRecord, key: Arc<str>) -> Arc<str> {
-    let quote = |plain: &str| format!("\"{}\"", plain.replace('\\', r"\\").replace('"', r#"\""#));
-    let inner = key.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'));
-    let plain = inner.map(|inner| inner.replace(r#"\""#, "\"").replace(r"\\", r"\"));
-    let other = plain.filter(|plain| quote(plain) == *key).unwrap_or_else(|| quote(&key));
-    let find = |key: &str| record.replies.iter().find(|reply| *reply.key == *key);
-    find(&other).filter(|_| find(&key).is_none()).map_or(key, |reply| reply.key.clone())
+pub fn admit(record: &WorkflowRecord, earlier: Option<&StoredReply>, message: MessageHash) -> KeyAdmission {
+    match earlier {
+        Some(reply) if message.matches(reply.message_hash) => KeyAdmission::Repeat(reply.outcome.clone()),
+        Some(_) => KeyAdmission::Conflict,
+        None if record.key_count() >= IDEMPOTENCY_KEYS_MAX => KeyAdmission::TooMany,
+        None if record.replies.iter().map(StoredReply::size).sum::<usize>() >= RECORD_KEYS_BYTES_MAX => {
+            KeyAdmission::RecordFull
+        }
+        None => KeyAdmission::New,
+    }
 }
 
 /// Records that the handler of a keyed ask begins.
@@ -110,12 +128,6 @@ pub fn finish(record: &mut WorkflowRecord, key: &str, outcome: &Result<StoredVal
     });
 }
 
-fn size_of_reply(reply: &StoredReply) -> usize {
-    let outcome =
-        reply.outcome.as_ref().map(|outcome| outcome.as_ref().map_or_else(String::len, |value| value.bytes.0.len()));
-    REPLY_BYTES + reply.key.len() + outcome.unwrap_or(0)
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -128,7 +140,8 @@ mod tests {
 
     fn ask(record: &mut WorkflowRecord, key: u64, reply_bytes: usize, now: UnixMillis) -> KeyAdmission {
         let key = key.to_string();
-        let admission = admit(record, &key, MessageHash(7), now);
+        expire(record, now);
+        let admission = admit(record, find(record, &key), MessageHash(7));
         if admission == KeyAdmission::New {
             begin(record, key.as_str().into(), 7, now);
             finish(record, &key, &Ok(value(reply_bytes)));
@@ -141,7 +154,7 @@ mod tests {
         let mut record = WorkflowRecord::default();
         ask(&mut record, 1, 3, 0);
         assert_eq!(ask(&mut record, 1, 4, 23 * HOUR), KeyAdmission::Repeat(Some(Ok(value(3)))));
-        assert_eq!(admit(&mut record, "1", MessageHash::new(8 << 32, 8), 0), KeyAdmission::Conflict);
+        assert_eq!(admit(&record, find(&record, "1"), MessageHash::new(8 << 32, 8)), KeyAdmission::Conflict);
         assert_eq!((ask(&mut record, 1, 4, 24 * HOUR), record.replies.len()), (KeyAdmission::New, 1));
     }
 
@@ -152,22 +165,33 @@ mod tests {
         let mut record = WorkflowRecord::default();
         begin(&mut record, "new".into(), MessageHash::new(bytes, 5).0, 0);
         begin(&mut record, "only of bytes".into(), bytes, 0);
-        let mut is_repeat =
-            |key, bytes, value| admit(&mut record, key, MessageHash::new(bytes, value), 0) != KeyAdmission::Conflict;
+        let is_repeat = |key, bytes, value| {
+            admit(&record, find(&record, key), MessageHash::new(bytes, value)) != KeyAdmission::Conflict
+        };
         assert!(is_repeat("new", bytes, 6) && is_repeat("new", other_bytes, 5) && !is_repeat("new", other_bytes, 6));
         assert!(is_repeat("only of bytes", bytes, 5) && !is_repeat("only of bytes", other_bytes, 6));
-        assert_eq!(hash_of_repeat(&record, "new", bytes), Some(MessageHash::new(bytes, 5)));
-        assert_eq!(hash_of_repeat(&record, "new", other_bytes), None);
+        assert_eq!(hash_of_repeat(&record.replies[0], bytes), Some(MessageHash::new(bytes, 5)));
+        assert_eq!(hash_of_repeat(&record.replies[0], other_bytes), None);
     }
 
     #[test]
-    fn a_busy_actor_refuses_new_keys_instead_of_forgetting_recent_ones() {
+    fn a_full_actor_refuses_new_keys_and_forgets_none() {
         let mut record = WorkflowRecord::default();
-        let refused = (0..).find(|key| ask(&mut record, *key, 8, 0) == KeyAdmission::Full).unwrap();
-        assert!((5000..10_000).contains(&refused), "{refused}");
-        assert!(matches!(ask(&mut record, 0, 8, 59_999), KeyAdmission::Repeat(_)));
-        assert_eq!(ask(&mut record, refused, 8, 60_000), KeyAdmission::New);
-        assert_eq!(record.replies.len(), IDEMPOTENCY_KEYS_KEPT);
+        let refused = (0..).find(|key| ask(&mut record, *key, 1000, 0) == KeyAdmission::RecordFull).unwrap();
+        assert!(matches!(ask(&mut record, 0, 8, 23 * HOUR), KeyAdmission::Repeat(_)));
+        assert_eq!(ask(&mut record, refused, 8, 24 * HOUR), KeyAdmission::New);
+        record.keys.count = IDEMPOTENCY_KEYS_MAX - 1;
+        assert_eq!(ask(&mut record, 0, 8, 24 * HOUR), KeyAdmission::TooMany);
+        assert!(matches!(ask(&mut record, refused, 8, 24 * HOUR), KeyAdmission::Repeat(_)));
+    }
+
+    #[test]
+    fn a_type_can_keep_its_keys_for_any_time_from_a_minute_on() {
+        for (seconds, kept) in [(0, 60_000), (7 * 86_400, 7 * 24 * HOUR)] {
+            let mut record = WorkflowRecord::default();
+            apply_retention(&mut record, Some(Duration::from_secs(seconds)));
+            assert!(is_live(&record, 0, kept - 1) && !is_live(&record, 0, kept));
+        }
     }
 
     #[test]
@@ -180,12 +204,7 @@ mod tests {
     #[test]
     fn a_quoted_key_and_a_plain_one_find_each_other() {
         for spellings in [["a", r#""a""#], [r#"a\"b"#, r#""a\\\"b""#], [r#"""#, r#""\"""#]] {
-            for stored in spellings {
-                let mut record = WorkflowRecord::default();
-                begin(&mut record, stored.into(), 7, 0);
-                assert!(spellings.iter().all(|key| *stored_spelling(&record, (*key).into()) == *stored), "{stored}");
-                assert_eq!(&*stored_spelling(&record, "other".into()), "other");
-            }
+            assert_eq!(spellings.map(other_spelling), [spellings[1].into(), spellings[0].into()]);
         }
     }
 }

@@ -3,34 +3,35 @@
 //! A retry is stored as a time of day, and has a longest delay. One that is further ahead was therefore set by a later clock. Reminders
 //! that have not fired keep their times, because users have chosen those.
 
-use super::{UnixMillis, WorkflowRecord, after, due_of, reminders, tasks};
+use super::{UnixMillis, WorkflowRecord, after, due_of, reminders, take_for_one_save, tasks};
 use odeon_protocol::limits::CLOCK_SKEW_MAX;
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 /// No retry is stored further ahead than this.
 pub const RETRY_AHEAD_MAX: Duration = reminders::RETRY_DELAY_MAX;
 /// An actor with unfinished deliveries is due within this time.
 const RESUME_AHEAD_MAX: Duration = Duration::from_secs(30);
 
-/// Makes the retries due that a later clock has set. Returns whether there were any.
+/// Makes some of the retries due that a later clock has set. Returns whether there were any.
 pub fn advance_retries(record: &mut WorkflowRecord, now: UnixMillis) -> bool {
-    let mut has_any = false;
-    let mut advance = |time: &mut UnixMillis, longest: Duration| {
-        if *time > after(now, longest + CLOCK_SKEW_MAX) {
-            *time = now;
-            has_any = true;
-        }
-    };
-    for retry_at in record.tasks.values_mut().filter_map(|task| task.retry_at.as_mut()) {
-        advance(retry_at, tasks::RETRY_DELAY_MAX);
+    let is_ahead = |time: UnixMillis, longest: Duration| time > after(now, longest + CLOCK_SKEW_MAX);
+    let all = &record.tasks;
+    let is_task_ahead = |key: &&Arc<str>| is_ahead(all[*key].due(), tasks::RETRY_DELAY_MAX);
+    let task_keys = all.index().functions.values().flat_map(|function| {
+        let retries = function.retries.iter().rev().map(|(_, key)| key).take_while(is_task_ahead);
+        retries.chain(function.queued.first().map(|(_, key)| key).filter(is_task_ahead))
+    });
+    let task_keys = take_for_one_save(all, task_keys);
+    task_keys.iter().for_each(|key| _ = record.tasks.update(key, |task| task.retry_at = Some(now)));
+    let retries = record.reminders.index().by_retry.iter().rev();
+    let reminder_keys = retries.take_while(|(at, _)| is_ahead(*at, reminders::RETRY_DELAY_MAX)).map(|(_, key)| key);
+    let reminder_keys = take_for_one_save(&record.reminders, reminder_keys);
+    reminder_keys.iter().for_each(|key| _ = record.reminders.update(key, |reminder| reminder.retry_at = now));
+    let resumes = (record.is_delivering() || record.is_deleting) && is_ahead(record.resume_at, RESUME_AHEAD_MAX);
+    if resumes {
+        record.resume_at = now;
     }
-    for reminder in record.reminders.values_mut() {
-        advance(&mut reminder.retry_at, reminders::RETRY_DELAY_MAX);
-    }
-    if record.is_delivering() || record.is_deleting {
-        advance(&mut record.resume_at, RESUME_AHEAD_MAX);
-    }
-    has_any
+    resumes || !task_keys.is_empty() || !reminder_keys.is_empty()
 }
 
 /// Returns when the actor of a stored state has to run, with its retries advanced.

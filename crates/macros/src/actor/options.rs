@@ -114,7 +114,8 @@ impl ActorOptions {
             "isolation" => isolation(meta)?,
             "stops" => stops(meta)?,
             "was" => return values(meta).map(|names| self.was.extend(names)),
-            "durable" | "within" | "idle" | "expire" | "transactional" | "state" | "upgrade_from" | "purge" => {
+            "durable" | "within" | "idle" | "expire" | "keep_keys" | "transactional" | "state" | "upgrade_from"
+            | "purge" => {
                 return self.durable.option(meta, &word);
             }
             "requires" => {
@@ -126,7 +127,7 @@ impl ActorOptions {
                     "unknown option. The options of `#[actor]` are `on_stop = dormant`, `restart(max = 3, within = \"10s\")`, \
                      `troupe(max = 16, idle = 2)`, `mailbox = 256`, `blocking`, `isolation = \"process\"`, \
                      `requires = \"gpu >= 1\"`, `stops = last`, `durable`, `state = field`, \
-                     `within = \"200ms\"`, `idle = \"10m\"`, `expire = \"90d\"`, `transactional = false`, \
+                     `within = \"200ms\"`, `idle = \"10m\"`, `expire = \"90d\"`, `keep_keys = \"7d\"`, `transactional = false`, \
                      `upgrade_from = OldState`, `purge = \"field\"`, \
                      `was = \"old.name\"`, `stateless`",
                 ));

@@ -10,7 +10,7 @@ use odeon_cluster::{
     directory::Command,
     rollout::{Plan, RemovedTypes, RenameRule, RolloutDuty, StateScan, WorkerSchema},
     states::ListedState,
-    workflow::overflow::with_backlog,
+    workflow::overflow::with_all_messages,
 };
 use odeon_convention::{ConventionHandle, ProposeError};
 use odeon_protocol::{
@@ -332,7 +332,9 @@ pub(super) async fn check_page(
     for listed in page.chunks(CHECKS_PER_TURN) {
         for ListedState { save, .. } in listed {
             match states.pages_of(save) {
-                Some((pages, state)) => check(save, with_backlog(&pages, state).await?.as_deref().unwrap_or(state)),
+                Some((pages, state)) => {
+                    check(save, with_all_messages(&pages, state).await?.as_deref().unwrap_or(state))
+                }
                 None => save.state.iter().for_each(|state| check(save, &state.0)),
             }
         }

@@ -2,7 +2,7 @@
 
 use super::Workflows;
 use crate::observe::Observer;
-use odeon_cluster::workflow::{self, DueEntry, UnixMillis, WorkflowRecord};
+use odeon_cluster::workflow::{self, DueEntry, KeyedKind, UnixMillis, WorkflowRecord, overflow::entries_after};
 use odeon_protocol::{
     Reason,
     api::{DeliveryRow, Page, ReminderRow, TaskRow},
@@ -11,15 +11,23 @@ use odeon_protocol::{
     failure_detail,
     limits::{CLOCK_SKEW_MAX, KEYS_PAGE_ENTRIES, REPORT_INTERVAL, WORK_STUCK},
     order::WakeErrors,
+    state::StateSave,
 };
 use odeon_sys::task::boxed;
-use std::{collections::BTreeSet, sync::Arc, time::Duration};
+use serde::{Deserialize, Serialize};
+use std::{
+    collections::{BTreeSet, VecDeque},
+    sync::Arc,
+    time::Duration,
+};
 use tokio::task::JoinSet;
 
 /// The number of states that are read at once. Each can have a mebibyte.
 const READS_AT_ONCE: usize = 64;
 /// A page ends after the actors with which it has reached this many rows.
 const ROWS_MAX: usize = 2048;
+/// It also ends after this many actors whose rows are in their tables, because its `next` names them.
+const TABLES_MAX: usize = 16;
 /// Old work with fewer failures may have waited for a host, and have panicked only just now.
 const POISONED_FAILURES: u32 = 4;
 /// An actor with an outbox or a rejected delivery is due within this time, also on a host whose clock is ahead.
@@ -62,7 +70,8 @@ impl Workflows {
         type_name: Option<String>,
         after: Option<String>,
     ) -> Result<Page<ReminderRow>, Refusal> {
-        let mut page = self.rows(type_name, after, UnixMillis::MAX, ReminderRow::all).await?;
+        let mut page =
+            self.rows(type_name, after, UnixMillis::MAX, Some(KeyedKind::Reminder), ReminderRow::all).await?;
         page.items.sort_by(|one, other| (one.due, &one.name).cmp(&(other.due, &other.name)));
         let now = self.now();
         let overdue = page.items.iter_mut().filter(|row| row.due < now).map(|row| (&*row.name, &mut row.error));
@@ -75,7 +84,8 @@ impl Workflows {
         let rows = |name: &str, record: &WorkflowRecord| {
             DeliveryRow::all(name, record, now).filter(|row| !stuck || row.is_stuck()).collect()
         };
-        let mut page = self.rows(None, after, workflow::after(self.latest_time(), OUTBOX_DUE_WITHIN), rows).await?;
+        let mut page =
+            self.rows(None, after, workflow::after(self.latest_time(), OUTBOX_DUE_WITHIN), None, rows).await?;
         let open = page.items.iter_mut().filter(|row| !row.rejected);
         self.add_wake_errors(open.map(|row| (&*row.sender, &mut row.error)).collect()).await;
         Ok(page)
@@ -88,7 +98,9 @@ impl Workflows {
     ) -> Result<Page<TaskRow>, Refusal> {
         let now = self.now();
         let rows = |name: &str, record: &WorkflowRecord| TaskRow::all(name, record, now);
-        let mut page = self.rows(type_name, after, workflow::after(self.latest_time(), TASK_DUE_WITHIN), rows).await?;
+        let mut page = self
+            .rows(type_name, after, workflow::after(self.latest_time(), TASK_DUE_WITHIN), Some(KeyedKind::Task), rows)
+            .await?;
         self.add_wake_errors(page.items.iter_mut().map(|row| (&*row.name, &mut row.error)).collect()).await;
         Ok(page)
     }
@@ -112,7 +124,7 @@ impl Workflows {
                 .chain((has_own || has_hook || has_outcome).then(|| name.to_owned()))
                 .collect()
         };
-        self.rows(None, None, UnixMillis::MAX, poisoned).await.map(|page| page.items).unwrap_or_default()
+        self.rows(None, None, UnixMillis::MAX, None, poisoned).await.map(|page| page.items).unwrap_or_default()
     }
 
     /// Replaces the stored errors of actors that cannot run, because such an actor cannot save why.
@@ -124,24 +136,57 @@ impl Workflows {
         }
     }
 
-    /// Returns the rows of the actors in one page of the due index.
+    /// Returns one page of rows. Those of the kind `in_tables` are also read from the tables of large records.
     async fn rows<T>(
         &self,
         type_name: Option<String>,
         after: Option<String>,
         until: UnixMillis,
+        in_tables: Option<KeyedKind>,
         rows_of: impl Fn(&str, &WorkflowRecord) -> Vec<T>,
     ) -> Result<Page<T>, Refusal> {
-        let page = self.states.due_page(after.as_deref().map(parse_position).transpose()?, until).await?;
+        let mut position = after.as_deref().map(Position::parse).transpose()?.unwrap_or_default();
+        let mut rows = Vec::new();
+        if position.tables.is_empty() {
+            rows = self.rows_in_records(type_name, &mut position, until, in_tables, &rows_of).await?;
+        }
+        while let Some((kind, name)) = in_tables.zip(position.tables.front()).filter(|_| rows.len() < ROWS_MAX) {
+            let save = self.states.read(name.clone()).await?;
+            let (record, last_key) = match save.as_ref().and_then(|save| self.states.pages_of(save)) {
+                Some((pages, state)) => entries_after(&pages, state, kind, position.key.as_deref(), ROWS_MAX).await?,
+                // The actor has become small meanwhile.
+                None => (rest_of_record(save.as_ref(), position.key.as_deref()), None),
+            };
+            rows.extend(rows_of(name, &record));
+            position.key = last_key;
+            position.tables.pop_front_if(|_| position.key.is_none());
+        }
+        let has_more = position.due.is_some() || in_tables.is_some() && !position.tables.is_empty();
+        Ok(Page { next: has_more.then(|| serde_json::to_string(&position).unwrap_or_default()), ..Page::whole(rows) })
+    }
+
+    /// Returns the rows of the actors in one page of the due index. It leaves those with such a table in `position`.
+    async fn rows_in_records<T>(
+        &self,
+        type_name: Option<String>,
+        position: &mut Position,
+        until: UnixMillis,
+        in_tables: Option<KeyedKind>,
+        rows_of: impl Fn(&str, &WorkflowRecord) -> Vec<T>,
+    ) -> Result<Vec<T>, Refusal> {
+        let page = self.states.due_page(position.due.take(), until).await?;
         let end = page.entries.last().filter(|_| page.has_more).map_or(UnixMillis::MAX, |(due, _)| *due);
         let mut listed = BTreeSet::new();
         let mut rows = Vec::<(Option<UnixMillis>, T)>::new();
+        let mut tables = Vec::new();
         let mut has_more = page.has_more;
         let mut last = None;
         for entries in page.entries.chunks(READS_AT_ONCE) {
-            if rows.len() >= ROWS_MAX {
+            if rows.len() >= ROWS_MAX || tables.len() >= TABLES_MAX {
                 has_more = true;
-                rows.retain(|(due, _)| *due <= last.map(|(due, _): &DueEntry| *due));
+                let last_due = last.map(|(due, _): &DueEntry| *due);
+                rows.retain(|(due, _)| *due <= last_due);
+                tables.retain(|(due, _)| *due <= last_due);
                 break;
             }
             let mut reads = JoinSet::new();
@@ -155,19 +200,51 @@ impl Workflows {
                 let save = save.filter(|save| save.due().is_some_and(|current| current <= end));
                 let Some(save) = save.filter(|save| listed.insert(save.name.clone())) else { continue };
                 let due = save.due();
-                let record = save.state.and_then(|state| WorkflowRecord::of_state(&state.0).ok().flatten());
-                rows.extend(record.iter().flat_map(|record| rows_of(&save.name, record)).map(|row| (due, row)));
+                let record = record_of(&save);
+                match in_tables {
+                    Some(KeyedKind::Reminder) if record.overflow.reminders > 0 => tables.push((due, save.name)),
+                    Some(KeyedKind::Task) if record.overflow.tasks > 0 => tables.push((due, save.name)),
+                    _ => rows.extend(rows_of(&save.name, &record).into_iter().map(|row| (due, row))),
+                }
             }
             last = entries.last();
         }
-        let rows = rows.into_iter().map(|(_, row)| row).collect();
-        Ok(Page { next: last.filter(|_| has_more).map(|(due, name)| format!("{due} {name}")), ..Page::whole(rows) })
+        position.due = last.filter(|_| has_more).cloned();
+        position.tables = tables.into_iter().map(|(_, name)| name).collect();
+        Ok(rows.into_iter().map(|(_, row)| row).collect())
     }
 }
 
-fn parse_position(position: &str) -> Result<DueEntry, Refusal> {
-    let entry = position.split_once(' ').and_then(|(due, name)| Some((due.parse().ok()?, name.into())));
-    entry.ok_or_else(|| {
-        Refusal::new(Reason::Protocol, format!("after={position:?} is not the `next` of a page of this list"))
-    })
+/// Where a list continues.
+#[derive(Default, Serialize, Deserialize)]
+struct Position {
+    /// The actors whose tables come next.
+    tables: VecDeque<Arc<str>>,
+    /// The last key that was listed from the first of them.
+    key: Option<Arc<str>>,
+    /// The entry of the due index after which the list then continues, if it does.
+    due: Option<DueEntry>,
+}
+
+impl Position {
+    fn parse(position: &str) -> Result<Self, Refusal> {
+        serde_json::from_str(position).map_err(|_| {
+            Refusal::new(Reason::Protocol, format!("after={position:?} is not the `next` of a page of this list"))
+        })
+    }
+}
+
+fn record_of(save: &StateSave) -> WorkflowRecord {
+    save.state.as_ref().and_then(|state| WorkflowRecord::of_state(&state.0).ok().flatten()).unwrap_or_default()
+}
+
+/// Returns the reminders and tasks of a state that follow a key.
+fn rest_of_record(save: Option<&StateSave>, after: Option<&str>) -> WorkflowRecord {
+    let mut record = save.map(record_of).unwrap_or_default();
+    let is_listed = |key: &&Arc<str>| after.is_some_and(|after| ***key <= *after);
+    for key in Vec::from_iter(record.reminders.keys().chain(record.tasks.keys()).filter(is_listed).cloned()) {
+        record.reminders.remove(&key);
+        record.tasks.remove(&key);
+    }
+    record
 }

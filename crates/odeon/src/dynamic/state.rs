@@ -27,6 +27,8 @@ pub struct StateDefinition {
     pub within: Option<Duration>,
     pub idle: Option<Duration>,
     pub expire: Option<Duration>,
+    /// For how long idempotency keys are kept, if that is not the default.
+    pub keep_keys: Option<Duration>,
     /// Whether the actor has fields besides its state, which a move would reset.
     pub has_unsaved_fields: bool,
     pub blank: &'static dyn BlankFactory,
@@ -59,6 +61,7 @@ impl StateDefinition {
         policy.always = self.always;
         policy.idle = self.idle;
         policy.expire = self.expire;
+        policy.keep_keys = self.keep_keys;
         policy.transactional = self.transactional;
         policy.within = self.within.unwrap_or(policy.within);
         for (index, old) in self.upgrade_from.into_iter().enumerate() {

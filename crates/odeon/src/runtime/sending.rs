@@ -236,8 +236,8 @@ impl<A, M: Message> Ask<A, M> {
     /// Makes the ask take effect at most once for this key, and [retries](Self::retry) it after any temporary error.
     ///
     /// The receiver has to be durable. It saves the reply or the handler's error with its state, and returns that outcome whenever the ask is
-    /// repeated. The same key with another message fails with [`Error::Unsupported`]. A key has 1 to 255 bytes. It is kept for at least a
-    /// minute, and for a day if it is among the actor's latest 256 keys.
+    /// repeated. The same key with another message fails with [`Error::Unsupported`]. A key has 1 to 255 bytes. It is kept for 24 hours,
+    /// unless the actor's type sets `keep_keys`.
     pub fn idempotency_key(self, key: impl Display) -> Retry<M> {
         self.retry().idempotency_key(key)
     }

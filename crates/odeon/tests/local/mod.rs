@@ -11,6 +11,7 @@ mod families;
 mod folder;
 mod former_names;
 mod idempotency;
+mod large_records;
 mod life;
 mod life_cycle;
 mod macros;

@@ -213,28 +213,29 @@ async fn an_undone_task_never_runs_and_a_cancelled_one_has_no_result() {
 }
 
 #[tokio::test]
-async fn queued_attempts_do_not_time_out_and_a_full_actor_recovers() {
+async fn queued_attempts_do_not_time_out() {
     let test = Fixture::new();
-    let large_key = |number: u32| number.to_string().repeat(30_000);
-    for number in 0..6 {
-        test.call(&large_key(number), Behaviour::Takes(20)).await;
+    for key in 0..6 {
+        test.call(&key.to_string(), Behaviour::Takes(20)).await;
     }
-    let refused = test.caller.ask(Call("more".into(), Behaviour::Takes(0))).await;
-    assert!(matches!(refused, Err(Error::Full(text)) if text.contains("unfinished tasks: 6")));
     for finished in [2, 4, 6] {
         assert_eq!(test.outcomes_after(20).await.len(), finished);
     }
-    test.call("more", Behaviour::Takes(0)).await;
-    assert_eq!(test.attempts_and_ids(), (7, 7));
+    assert_eq!(test.attempts_and_ids(), (6, 6));
 }
 
 #[tokio::test]
-async fn a_full_actor_takes_the_message_that_cancels_a_task() {
+async fn a_full_actor_refuses_new_tasks_and_takes_the_message_that_cancels_one() {
     let test = Fixture::new();
-    let key = "k".repeat(180_000);
-    test.call(&key, Behaviour::Takes(20)).await;
-    assert!(matches!(test.caller.ask(Call("more".into(), Behaviour::Takes(0))).await, Err(Error::Full(_))));
-    test.caller.ask(Cancel(key)).await.unwrap();
+    let large_key = |number: u32| format!("{number:02}").repeat(250_000);
+    for number in 0..26 {
+        test.call(&large_key(number), Behaviour::Takes(20)).await;
+    }
+    let refused = test.caller.ask(Call("more".into(), Behaviour::Takes(0))).await;
+    assert!(matches!(refused, Err(Error::Full(text)) if text.contains("unfinished tasks: 26")));
+    for number in 0..26 {
+        test.caller.ask(Cancel(large_key(number))).await.unwrap();
+    }
     test.call("more", Behaviour::Takes(0)).await;
     assert_eq!(test.outcomes_after(60).await, ["more"]);
 }

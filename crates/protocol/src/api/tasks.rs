@@ -70,6 +70,7 @@ impl TaskRow {
             message: task.input.name.to_string(),
             status: match (&task.outcome, task.retry_at) {
                 (None, None) => TaskStatus::Active,
+                (None, Some(_)) if task.is_queued() => TaskStatus::Active,
                 (None, Some(_)) => TaskStatus::Waiting,
                 (Some(TaskOutcome::Returned(_)), _) => TaskStatus::Succeeded,
                 (Some(TaskOutcome::Failed(_)), _) => TaskStatus::Failed,
@@ -77,7 +78,7 @@ impl TaskRow {
             age_ms: now.saturating_sub(task.made_at),
             attempts: task.attempts,
             error: task.error.clone(),
-            retry_at: task.retry_at.filter(|_| !matches!(task.outcome, Some(TaskOutcome::Failed(_)))),
+            retry_at: task.retry_at.filter(|_| !task.has_failed() && !task.is_queued()),
             skipped_runs: task.skipped_runs,
         }));
         rows.sort_by_key(|row| std::cmp::Reverse(row.age_ms));

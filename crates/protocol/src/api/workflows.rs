@@ -158,13 +158,13 @@ impl WorkflowDetail {
     pub fn new(name: &str, record: &WorkflowRecord, now: UnixMillis) -> Self {
         Self {
             reminders: ReminderRow::all(name, record).into_iter().take(LISTED_MAX).collect(),
-            reminder_count: record.reminders.len(),
+            reminder_count: record.reminder_count(),
             deliveries: DeliveryRow::all(name, record, now).take(LISTED_MAX).collect(),
             delivery_count: record.open_deliveries() + record.rejected.len(),
             tasks: TaskRow::all(name, record, now).into_iter().take(LISTED_MAX).collect(),
-            task_count: record.tasks.len(),
-            receipts: record.receipts.len().max(record.overflow.receipts),
-            idempotency_keys: record.replies.len(),
+            task_count: record.task_count(),
+            receipts: record.receipt_count(),
+            idempotency_keys: record.key_count(),
             expires: record.expires_at(),
             deleting: record.is_deleting,
             deletion_cancelled: record.cancelled_deletion.as_ref().map(|cancelled| cancelled.cause.to_string()),

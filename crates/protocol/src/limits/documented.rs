@@ -120,8 +120,8 @@ documented! {
     "State and tables" {
         /// The serialized size of a durable actor's fields, without its tables.
         pub const STATE_BYTES_MAX: usize = 1 << 20;
-        /// The size of a saved state. It includes the fields, the reminders, the idempotency keys, and the rows, deliveries and receipts
-        /// that are not in pages.
+        /// The size of a saved state. It includes the fields, and the rows, reminders, tasks, deliveries and idempotency keys that are
+        /// not in pages.
         pub const SAVE_BYTES_MAX: usize = 10 << 20;
         /// The size of the tells and publications of one handler of a durable actor, which wait for its commit.
         pub const HANDLER_SENDS_BYTES_MAX: usize = 64 << 20;
@@ -146,22 +146,24 @@ documented! {
         pub const OUTBOX_DELIVERIES_MAX: usize = 1 << 19;
         /// The size of the unfinished deliveries of one actor.
         pub const OUTBOX_BYTES_MAX: usize = OUTBOX_DELIVERIES_MAX * (OUTBOX_BYTES / OUTBOX_DELIVERIES);
-        /// The stored size of the deliveries of one transaction.
+        /// The stored size of the deliveries, reminders and tasks that one handler adds. That is about 40,000 small reminders or 25,000 tasks.
         pub const OVERFLOW_CHANGES_BYTES_MAX: usize = 3 << 20;
         /// The size of one actor's receipts of deliveries. Further deliveries wait at their senders.
         pub const RECEIPTS_BYTES_MAX: usize = 32 << 20;
-        /// The size of an actor's reminders and tasks. A transaction that exceeds it is undone. A larger outbox overflows into pages.
-        pub const WORKFLOW_BYTES_MAX: usize = 1 << 20;
-        /// The tasks at which an actor refuses the messages whose handlers are known to add tasks.
-        pub const TASKS_PER_ACTOR: usize = 1024;
-        /// The size of the tasks' inputs at which an actor refuses the messages whose handlers are known to add tasks.
-        pub const TASK_INPUTS_BYTES: usize = WORKFLOW_BYTES_MAX / 2;
+        /// The size of an actor's reminders and tasks. A handler that exceeds it is undone.
+        pub const WORKFLOW_BYTES_MAX: usize = 48 << 20;
+        /// The size of one reminder, or of one task with its input.
+        pub const ENTRY_BYTES_MAX: usize = 1 << 20;
+        /// The size of an actor's tasks at which it refuses the messages whose handlers are known to add tasks.
+        pub const TASKS_BYTES: usize = WORKFLOW_BYTES_MAX / 2;
+        /// The size of one actor's running tasks at which its other tasks wait.
+        pub const ACTIVE_TASKS_BYTES: usize = 1 << 20;
         /// The size of a task's result, and of all results that are stored with one actor.
-        pub const TASK_RESULT_BYTES_MAX: usize = WORKFLOW_BYTES_MAX / 2;
+        pub const TASK_RESULT_BYTES_MAX: usize = 512 << 10;
         /// The length of an idempotency key.
         pub const IDEMPOTENCY_KEY_BYTES_MAX: usize = 255;
-        /// The size of one actor's idempotency keys and stored replies. Above it, asks with new keys are refused.
-        pub const IDEMPOTENCY_BYTES_MAX: usize = 256 << 10;
+        /// The idempotency keys of one actor. Asks with new keys are then refused until earlier ones have expired.
+        pub const IDEMPOTENCY_KEYS_MAX: usize = 10_000_000;
         /// The size of a reply that is stored for an idempotency key. A larger reply is sent but not stored.
         pub const STORED_REPLY_BYTES_MAX: usize = 64 << 10;
     }

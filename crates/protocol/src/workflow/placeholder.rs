@@ -1,12 +1,12 @@
 //! The format of a *placeholder*: what is stored for an actor that does not exist, because all its messages were refused or undone.
 //!
-//! A placeholder is a state whose only field is a workflow record of version 3. It keeps the idempotency keys and the receipts of those
+//! A placeholder is a state whose only field is a workflow record of version 5. It keeps the idempotency keys and the receipts of those
 //! messages. Lists leave it out, and only a message that may create an actor reaches it.
 
-use super::{UnixMillis, WORKFLOW_FIELD, WorkflowRecord, append_serialized};
+use super::{UnixMillis, WORKFLOW_FIELD, WorkflowRecord, append_serialized, migrate};
 use crate::shape::begin_state;
 
-pub(super) const VERSION: u8 = 3;
+pub(super) const VERSION: u8 = 5;
 
 /// [`is_placeholder`] reads only this many bytes of a state.
 pub const PLACEHOLDER_PREFIX_BYTES: usize = VERSION_POSITION + 1;
@@ -20,11 +20,12 @@ const VERSION_POSITION: usize =
 /// Returns whether a saved state is a placeholder.
 #[must_use]
 pub fn is_placeholder(state: &[u8]) -> bool {
-    state.get(VERSION_POSITION) == Some(&VERSION) && state[NAME_POSITION..].starts_with(WORKFLOW_FIELD.as_bytes())
+    matches!(state.get(VERSION_POSITION), Some(&(VERSION | migrate::PLACEHOLDER_VERSION)))
+        && state[NAME_POSITION..].starts_with(WORKFLOW_FIELD.as_bytes())
 }
 
 impl WorkflowRecord {
-    /// Returns the placeholder with this record, whose actor is woken at `due`. The record must have no overflow.
+    /// Returns the placeholder with this record, whose actor is woken at `due`. The record must have no table.
     #[must_use]
     pub fn into_placeholder(mut self, due: Option<UnixMillis>) -> Vec<u8> {
         self.drop_unused();

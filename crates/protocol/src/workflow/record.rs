@@ -4,24 +4,24 @@
 //!
 //! ```text
 //! due: u64, little-endian     when the actor has work to do, or u64::MAX. Stores index it without decoding the rest
-//! version: u8 = 1, 2 or 3
-//! the record, as postcard
-//! in version 2: the counts of its overflow
+//! version: u8                 4, or 5 for a placeholder
+//! the record, as postcard     first its other fields, and then its reminders, tasks and receipts
 //! ```
-//!
-//! Only a record with an [`Overflow`] has version 2. Version 3 marks a placeholder.
 
-use super::{CancelledDeletion, Overflow, RejectedDelivery, StoredTask, UnixMillis, additions, placeholder, wrapping};
+use super::{
+    CancelledDeletion, Entries, KeyTotals, Overflow, Receipt, RejectedDelivery, Reminder, SentMessage, StoredReply,
+    StoredTask, UnixMillis, migrate, placeholder, samples::StoredEntries,
+};
 use crate::{
-    Address, Reason,
-    control::{decode, encode},
+    Address,
+    control::{DecodeError, decode},
     shape::{Plain, SavedField, SavedStateError, append_field, value_of_field},
     state::StateBytes,
 };
 use serde::{Deserialize, Serialize};
 use std::{
-    collections::{BTreeMap, VecDeque},
-    fmt,
+    collections::{BTreeMap, BTreeSet, VecDeque},
+    fmt, mem,
     str::FromStr,
     sync::Arc,
 };
@@ -29,25 +29,37 @@ use std::{
 /// The name of the reserved field. No Rust field can have it.
 pub const WORKFLOW_FIELD: &str = "#workflow";
 
-const VERSION: u8 = 1;
-const OVERFLOW_VERSION: u8 = 2;
+const VERSION: u8 = 4;
 const NEVER: UnixMillis = UnixMillis::MAX;
 /// Stored error texts are cut to this length, because every save writes them again.
 const ERROR_BYTES_MAX: usize = 400;
-/// Only this many deliveries, and as many reminders, keep their error texts.
+/// Only this many deliveries keep their error texts.
 const ERRORS_MAX: usize = 256;
 
 /// See the module documentation.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WorkflowRecord {
     /// The reminders, by their keys.
-    pub reminders: BTreeMap<Arc<str>, Reminder>,
+    #[serde(skip)]
+    pub reminders: Entries<Reminder>,
+    /// The tasks, by their keys.
+    #[serde(skip)]
+    pub tasks: Entries<StoredTask>,
+    /// The deliveries that this actor has received and that their senders may still repeat, by sender and id.
+    #[serde(skip)]
+    pub receipts: Entries<Receipt>,
+    /// Whether those three are only samples without the bodies of their messages, because the record was read without its table.
+    #[serde(skip)]
+    pub has_only_samples: bool,
+    /// Counts the entries that are only in the table.
+    #[serde(skip)]
+    pub overflow: Overflow,
     /// The deliveries that this actor has made and that are not finished, oldest first.
     pub outbox: BTreeMap<DeliveryId, Delivery>,
-    /// The deliveries that this actor has received and that their senders may still repeat, by sender and id.
-    pub receipts: BTreeMap<(Arc<str>, DeliveryId), Receipt>,
-    /// The replies to asks with an idempotency key, oldest first.
+    /// The replies to asks with an idempotency key that are not in the table, oldest first.
     pub replies: VecDeque<StoredReply>,
+    /// Describes the other idempotency keys.
+    pub keys: KeyTotals,
     /// Set if the actor's type has `expire`.
     pub expiry: Option<Expiry>,
     /// Whether the actor is deleted as soon as it has no outbox, receipts or tasks.
@@ -60,25 +72,12 @@ pub struct WorkflowRecord {
     /// whose epochs may be lower.
     pub epoch_offset: u64,
     /// When the deletion began, or 0 if there is none or the time is unknown.
-    #[serde(skip)]
     pub deleting_since: UnixMillis,
-    /// Until this time, some receipt also stands for earlier deliveries. It is 0 if none does.
-    #[serde(skip)]
-    pub merged_until: UnixMillis,
-    /// The tasks, by their keys.
-    #[serde(skip)]
-    pub tasks: BTreeMap<Arc<str>, StoredTask>,
-    /// The further deliveries and receipts that are stored in a table.
-    #[serde(skip)]
-    pub overflow: Overflow,
     /// The deliveries that were rejected, and that no `returned` hook has taken.
-    #[serde(skip)]
     pub rejected: BTreeMap<DeliveryId, RejectedDelivery>,
     /// Set from the cancellation of a deletion until the next deletion begins.
-    #[serde(skip)]
     pub cancelled_deletion: Option<CancelledDeletion>,
     /// When the actor next reports that it [needs an operator](Self::needs_operator).
-    #[serde(skip)]
     pub report_at: UnixMillis,
 }
 
@@ -102,47 +101,11 @@ pub struct StoredMessage {
     pub value: StoredValue,
 }
 
-/// A message that an actor sends to itself at some time.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Reminder {
-    /// The message.
-    pub message: StoredMessage,
-    /// When it is due according to its schedule.
-    pub due: UnixMillis,
-    /// Its period in milliseconds, or 0 if it has none.
-    pub period: u64,
-    /// How often its handler has failed in a row.
-    pub failures: u32,
-    /// The time of the next attempt after a failure, or 0. It is 1 during a late attempt.
-    pub retry_at: UnixMillis,
-    /// The last failure.
-    pub error: Option<String>,
-    /// Its calendar schedule, if it has one.
-    #[serde(skip)]
-    pub cron: Option<Arc<CronSchedule>>,
-}
-
-/// The times at which a cron reminder fires.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct CronSchedule {
-    /// For example `0 9 * * *`.
-    pub expression: String,
-    /// For example `Europe/Berlin`.
-    pub zone: String,
-}
-
-impl Reminder {
-    /// Creates a reminder that has not failed.
+impl StoredMessage {
+    /// Returns roughly its stored size.
     #[must_use]
-    pub const fn new(message: StoredMessage, due: UnixMillis, period: u64) -> Self {
-        Self { message, due, period, failures: 0, retry_at: 0, error: None, cron: None }
-    }
-
-    /// Returns when its handler runs next.
-    #[must_use]
-    pub fn next_attempt(&self) -> UnixMillis {
-        // A retry is earlier than `due` if the clock was set back.
-        if self.retry_at > 1 { self.retry_at } else { self.due }
+    pub fn size(&self) -> usize {
+        2 * size_of::<u64>() + self.name.len() + self.value.bytes.0.len()
     }
 }
 
@@ -191,13 +154,10 @@ pub struct Delivery {
     /// The last failure.
     pub error: Option<String>,
     /// When it was made, or 0 if that is unknown.
-    #[serde(skip)]
     pub made_at: UnixMillis,
     /// How many attempts have had no outcome since it became a suspect, for example because their handler has crashed its process.
-    #[serde(skip)]
     pub unfinished_attempts: u8,
     /// Whether `error` comes from the sender's `returned` hook, and not from an attempt.
-    #[serde(skip)]
     pub has_hook_failed: bool,
 }
 
@@ -229,47 +189,6 @@ impl Delivery {
     }
 }
 
-/// The receiver's record of a delivery.
-#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Receipt {
-    /// Why the delivery was rejected, if it was.
-    pub rejection: Option<Rejection>,
-    /// Set if the sender has released the receipt, but a late attempt may still arrive until then.
-    pub expires_at: Option<UnixMillis>,
-}
-
-/// Why a delivery is returned to its sender.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Rejection {
-    /// The reason.
-    pub reason: Reason,
-    /// The cause, for people.
-    pub text: String,
-    /// Whether the delivery may have changed the receiver.
-    pub may_have_run: bool,
-}
-
-impl Rejection {
-    /// Creates a rejection with a text of limited length.
-    #[must_use]
-    pub fn new(reason: Reason, text: &str, may_have_run: bool) -> Self {
-        Self { reason, text: WorkflowRecord::shorten(text), may_have_run }
-    }
-}
-
-/// The outcome of an ask with an idempotency key.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct StoredReply {
-    /// The key.
-    pub key: Arc<str>,
-    /// A hash of the message's type and body.
-    pub message_hash: u64,
-    /// When the message was handled.
-    pub at: UnixMillis,
-    /// The reply or the error. It is `None` while the reply is deferred.
-    pub outcome: Option<Result<StoredValue, String>>,
-}
-
 /// The data for `expire`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Expiry {
@@ -283,15 +202,60 @@ impl WorkflowRecord {
     /// Returns whether there is nothing to save.
     #[must_use]
     pub fn is_empty(&self) -> bool {
-        let has_entries = !self.reminders.is_empty() || self.has_unfinished_work() || !self.replies.is_empty();
+        let has_entries = !self.reminders.is_empty() || !self.replies.is_empty() || self.overflow.has_table;
+        let has_entries = has_entries || self.has_unfinished_work();
         !has_entries && !self.needs_operator() && self.expiry.is_none() && !self.is_deleting && self.epoch_offset == 0
     }
 
     /// Returns whether deleting the record could lose a delivery or a task, or let a delivery run twice.
     #[must_use]
     pub fn has_unfinished_work(&self) -> bool {
-        let has_deliveries = !self.outbox.is_empty() || !self.rejected.is_empty();
-        has_deliveries || !self.receipts.is_empty() || !self.tasks.is_empty() || !self.overflow.is_empty()
+        self.is_delivering() || !self.rejected.is_empty() || self.receipt_count() > 0 || self.task_count() > 0
+    }
+
+    /// Returns the number of the reminders, including those that are only in the table.
+    #[must_use]
+    pub fn reminder_count(&self) -> usize {
+        self.reminders.len().saturating_add(self.overflow.reminders)
+    }
+
+    /// Does the same for the tasks.
+    #[must_use]
+    pub fn task_count(&self) -> usize {
+        self.tasks.len().saturating_add(self.overflow.tasks)
+    }
+
+    /// Does the same for the receipts.
+    #[must_use]
+    pub fn receipt_count(&self) -> usize {
+        self.receipts.len().saturating_add(self.overflow.receipts)
+    }
+
+    /// Does the same for the idempotency keys.
+    #[must_use]
+    pub fn key_count(&self) -> usize {
+        self.replies.len().saturating_add(self.keys.count)
+    }
+
+    /// Returns the size that the reminders, the tasks, the receipts and [`Self::replies`] have in a record without a table.
+    #[must_use]
+    pub fn entry_bytes(&self) -> usize {
+        let replies: usize = self.replies.iter().map(StoredReply::size).sum();
+        self.reminders.bytes() + self.tasks.bytes() + self.receipts.bytes() + replies
+    }
+
+    /// Exchanges the reminders, the tasks and the receipts of two records.
+    pub const fn swap_entries(&mut self, other: &mut Self) {
+        mem::swap(&mut self.reminders, &mut other.reminders);
+        mem::swap(&mut self.tasks, &mut other.tasks);
+        mem::swap(&mut self.receipts, &mut other.receipts);
+    }
+
+    /// Returns the fingerprints of all stored replies.
+    #[must_use]
+    pub fn reply_fingerprints(&self) -> BTreeSet<u64> {
+        let own = self.replies.iter().filter_map(StoredReply::value).map(|value| value.fingerprint);
+        own.chain(self.keys.fingerprints.keys().copied()).collect()
     }
 
     /// Returns whether the actor has a problem that does not end by itself.
@@ -329,8 +293,9 @@ impl WorkflowRecord {
     /// Returns the schema of one of the record's messages.
     #[must_use]
     pub fn shape_of(&self, message: &StoredMessage) -> Option<&StateBytes> {
-        let mut results = self.tasks.values().filter_map(StoredTask::result);
-        let of_result = || results.find(|result| result.message == *message).map(|result| &result.shape);
+        let mut results = self.tasks.index().with_result.iter().filter_map(|key| self.tasks[key].result());
+        let has_schema = |result: &&SentMessage| result.message.value.fingerprint == message.value.fingerprint;
+        let of_result = || results.find(has_schema).map(|result| &result.shape);
         self.shapes.get(&message.value.fingerprint).or_else(of_result)
     }
 
@@ -340,19 +305,18 @@ impl WorkflowRecord {
         if self.is_deleting {
             return Some(self.resume_at);
         }
-        let reminders = self.reminders.values().map(Reminder::next_attempt);
+        let reminder = self.reminders.index().by_attempt.first().map(|(at, _)| *at);
         let outbox = self.is_delivering().then_some(self.resume_at);
         let report = self.needs_operator().then_some(self.report_at);
-        let tasks = self.tasks.values().map(StoredTask::due);
-        reminders.chain(outbox).chain(report).chain(tasks).chain(self.expires_at()).min()
+        [reminder, outbox, report, self.tasks.due(), self.expires_at()].into_iter().flatten().min()
     }
 
     /// Returns when the actor expires. It does not expire while it has a task, a rejected delivery, or a reminder that fires only once.
     #[must_use]
     pub fn expires_at(&self) -> Option<UnixMillis> {
-        let repeats = |reminder: &Reminder| reminder.period > 0 || reminder.cron.is_some();
-        let has_work = !self.tasks.is_empty() || !self.rejected.is_empty();
-        self.expiry.filter(|_| !has_work && self.reminders.values().all(repeats)).map(|expiry| expiry.at)
+        let has_single_reminder = self.reminders.index().single > 0 || self.overflow.single_reminders > 0;
+        let has_work = has_single_reminder || self.task_count() > 0 || !self.rejected.is_empty();
+        self.expiry.filter(|_| !has_work).map(|expiry| expiry.at)
     }
 
     /// Returns a stored beginning, or the time of the next attempt if the beginning is unknown.
@@ -371,39 +335,44 @@ impl WorkflowRecord {
     pub fn append_to(&mut self, state: &mut Vec<u8>) {
         self.drop_unused();
         if !self.is_empty() {
-            let version = if self.overflow.is_empty() { VERSION } else { OVERFLOW_VERSION };
-            append_serialized(state, &self.encode(self.due(), version));
+            append_serialized(state, &self.encode(self.due(), VERSION));
         }
     }
 
     pub(super) fn drop_unused(&mut self) {
-        let Self { reminders, outbox, replies, shapes, tasks, overflow, rejected, .. } = self;
+        let Self { reminders, outbox, replies, keys, shapes, tasks, overflow, rejected, .. } = self;
         shapes.retain(|fingerprint, _| {
-            let reminders = reminders.values().map(|reminder| &reminder.message.value);
             let outbox = outbox.values().filter_map(|delivery| Some(&delivery.message.as_ref()?.value));
             let outbox = outbox.chain(rejected.values().map(|rejected| &rejected.message.value));
-            let replies = replies.iter().filter_map(|reply| reply.outcome.as_ref()?.as_ref().ok());
-            let inputs = tasks.values().map(|task| &task.input.value);
-            reminders.chain(inputs).chain(outbox).chain(replies).any(|value| value.fingerprint == *fingerprint)
-                || overflow.deliveries > 0 && *fingerprint != additions::FINGERPRINT
+            let mut values = outbox.chain(replies.iter().filter_map(StoredReply::value));
+            overflow.deliveries > 0
+                || reminders.index().fingerprints.contains_key(fingerprint)
+                || tasks.index().fingerprints.contains_key(fingerprint)
+                || keys.fingerprints.contains_key(fingerprint)
+                || values.any(|value| value.fingerprint == *fingerprint)
         });
-        drop_excess(outbox.values_mut().map(|delivery| &mut delivery.error));
-        drop_excess(reminders.values_mut().map(|reminder| &mut reminder.error));
+        let errors = outbox.values_mut().map(|delivery| &mut delivery.error).filter(|error| error.is_some());
+        errors.skip(ERRORS_MAX).for_each(|error| *error = None);
     }
 
-    pub(super) fn encode(&mut self, due: Option<UnixMillis>, version: u8) -> Vec<u8> {
-        additions::store(self);
+    pub(super) fn encode(&self, due: Option<UnixMillis>, version: u8) -> Vec<u8> {
         let mut value = Vec::with_capacity(256);
         value.extend(due.unwrap_or(NEVER).to_le_bytes());
         value.push(version);
-        let own_reminders = wrapping::wrap(self).map(|stored| std::mem::replace(&mut self.reminders, stored));
         // Serializing these types into memory cannot fail.
-        let mut value = postcard::to_extend(&*self, value).unwrap_or_default();
-        if !self.overflow.is_empty() {
-            value.extend(encode(&self.overflow));
-        }
-        own_reminders.into_iter().for_each(|own| self.reminders = own);
-        value
+        postcard::to_extend(&(self, StoredEntries::of(self)), value).unwrap_or_default()
+    }
+
+    fn decode(bytes: &[u8]) -> Result<Self, DecodeError> {
+        let (record, StoredEntries { reminders, tasks, receipts, overflow }) = decode(bytes)?;
+        Ok(Self {
+            reminders: reminders.into_owned(),
+            tasks: tasks.into_owned(),
+            receipts: receipts.into_owned(),
+            has_only_samples: overflow.has_table,
+            overflow,
+            ..record
+        })
     }
 
     /// Reads the record of a saved state. Returns `None` if the state has none.
@@ -414,17 +383,14 @@ impl WorkflowRecord {
         let Some(value) = value_of_field(state, WORKFLOW_FIELD) else { return Ok(None) };
         let damaged = SavedStateError::Damaged("unreadable in its reminders and deliveries");
         let record = match value.get(size_of::<UnixMillis>()..).ok_or(damaged)? {
-            [VERSION | placeholder::VERSION, record @ ..] => decode(record),
-            [OVERFLOW_VERSION, record @ ..] => decode(record).map(|(record, overflow)| Self { overflow, ..record }),
+            [VERSION | placeholder::VERSION, record @ ..] => Self::decode(record),
+            [migrate::VERSION | migrate::PLACEHOLDER_VERSION, record @ ..] => migrate::read(record),
+            [migrate::OVERFLOW_VERSION, record @ ..] => migrate::read_with_overflow(record),
             [later, ..] => return Err(SavedStateError::Format(*later)),
             [] => return Err(damaged),
         };
-        record.map(additions::restore).and_then(wrapping::unwrap).map(Some).map_err(|_| damaged)
+        record.map(Some).map_err(|_| damaged)
     }
-}
-
-fn drop_excess<'a>(errors: impl Iterator<Item = &'a mut Option<String>>) {
-    errors.filter(|error| error.is_some()).skip(ERRORS_MAX).for_each(|error| *error = None);
 }
 
 /// Appends a record that is already serialized, such as the value of another state's [`WORKFLOW_FIELD`].
@@ -441,4 +407,4 @@ pub fn due_of(state: &[u8]) -> Option<UnixMillis> {
 }
 
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;

@@ -107,6 +107,14 @@ pub struct SentMessage {
     pub shape: StateBytes,
 }
 
+impl SentMessage {
+    /// Returns the size of its fields and its schema.
+    #[must_use]
+    pub fn size(&self) -> usize {
+        self.message.value.bytes.0.len() + self.shape.0.len()
+    }
+}
+
 /// The message of a keyed ask.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum KeyedMessage {

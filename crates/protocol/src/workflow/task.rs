@@ -1,9 +1,17 @@
 //! The stored form of a durable task.
 
-use super::{SentMessage, StoredMessage, UnixMillis};
-use crate::appended::added;
+use super::{Entries, Entry, IndexChange, SentMessage, StoredMessage, UnixMillis};
 use serde::{Deserialize, Serialize};
-use std::{fmt, sync::Arc};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    fmt,
+    sync::Arc,
+};
+
+/// The size of a stored task without its key, its messages and its texts, roughly.
+const TASK_BYTES: usize = 70;
+/// A task that has been delayed or interrupted less often is not stuck, because calls to other services fail now and then.
+const STUCK_DELAYS: u32 = 3;
 
 /// The due time of an actor with an active task. Such an actor is not overdue, but it has to be woken whenever it is not running.
 pub const MUST_RUN: UnixMillis = 1;
@@ -26,7 +34,7 @@ impl fmt::Display for TaskId {
     }
 }
 
-/// A task whose outcome its actor has not handled yet. Fields may be appended.
+/// A task whose outcome its actor has not handled yet.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoredTask {
     /// Its id.
@@ -35,6 +43,8 @@ pub struct StoredTask {
     pub input: StoredMessage,
     /// When a handler has asked for it.
     pub made_at: UnixMillis,
+    /// Its position among the actor's tasks, in the order in which they were added.
+    pub number: u64,
     /// When it continues. It is `None` while the task is *active*, which means that an attempt or the outcome's handler may have begun.
     pub retry_at: Option<UnixMillis>,
     /// The number of its latest attempt.
@@ -52,13 +62,10 @@ pub struct StoredTask {
     /// Its outcome. A result is stored only if the actor could not handle it at once.
     pub outcome: Option<TaskOutcome>,
     /// How many of its attempts in a row have ended together with their process.
-    #[serde(deserialize_with = "added")]
     pub worker_crashes: u32,
     /// How many calls of `run_task` have started nothing, because this task had their key.
-    #[serde(deserialize_with = "added")]
     pub skipped_runs: u64,
     /// The key that was passed to `run_task`, if the task has moved to another one to make room for a later run.
-    #[serde(deserialize_with = "added")]
     pub former_key: Option<Arc<str>>,
 }
 
@@ -79,6 +86,7 @@ impl StoredTask {
             id,
             input,
             made_at,
+            number: 0,
             retry_at: None,
             attempts: 1,
             failures: 0,
@@ -99,6 +107,25 @@ impl StoredTask {
         matches!(self.outcome, Some(TaskOutcome::Failed(_)))
     }
 
+    /// Returns whether its first attempt waits only for earlier tasks of its function.
+    #[must_use]
+    pub const fn is_queued(&self) -> bool {
+        let is_untried = self.attempts == 0 && self.worker_crashes == 0 && self.error.is_none();
+        is_untried && self.retry_at.is_some() && self.outcome.is_none()
+    }
+
+    /// Returns whether it has been delayed or interrupted so often that an operator should know.
+    #[must_use]
+    pub fn is_stuck(&self) -> bool {
+        self.delays.max(self.crashes) >= STUCK_DELAYS
+    }
+
+    /// Returns the size of a new task with this key and this input.
+    #[must_use]
+    pub fn size_of(key: &str, input: &StoredMessage) -> usize {
+        TASK_BYTES + key.len() + input.size()
+    }
+
     /// Returns when its actor has to run.
     #[must_use]
     pub fn due(&self) -> UnixMillis {
@@ -109,5 +136,87 @@ impl StoredTask {
     #[must_use]
     pub const fn result(&self) -> Option<&SentMessage> {
         if let Some(TaskOutcome::Returned(result)) = &self.outcome { Some(result) } else { None }
+    }
+}
+
+/// The orders and totals of an actor's tasks.
+#[derive(Clone, Debug, Default)]
+pub struct TaskIndex {
+    /// The tasks of each function, by the type id of their inputs.
+    pub functions: BTreeMap<u64, FunctionIndex>,
+    /// The active tasks, by their numbers.
+    pub active: BTreeSet<(u64, Arc<str>)>,
+    /// Their size.
+    pub active_bytes: usize,
+    /// The stuck tasks by their age. Those with a result come last.
+    pub stuck: BTreeSet<(bool, UnixMillis, Arc<str>)>,
+    /// The tasks that have a stored result.
+    pub with_result: BTreeSet<Arc<str>>,
+    /// The size of those results.
+    pub result_bytes: usize,
+    /// The number of the tasks that have failed.
+    pub failed: usize,
+    /// How many inputs have each schema.
+    pub fingerprints: BTreeMap<u64, usize>,
+    /// No task has a higher number.
+    pub last_number: u64,
+}
+
+/// The tasks of one function.
+#[derive(Clone, Debug, Default)]
+pub struct FunctionIndex {
+    /// How many are active.
+    pub active: usize,
+    /// Those that are [queued](StoredTask::is_queued), by their numbers.
+    pub queued: BTreeSet<(u64, Arc<str>)>,
+    /// The others, by the times at which they continue.
+    pub retries: BTreeSet<(UnixMillis, Arc<str>)>,
+}
+
+impl Entry for StoredTask {
+    type Key = Arc<str>;
+    type Index = TaskIndex;
+
+    fn size(&self, key: &Arc<str>) -> usize {
+        let outcome = match &self.outcome {
+            None => 0,
+            Some(TaskOutcome::Returned(result)) => result.size(),
+            Some(TaskOutcome::Failed(error)) => error.len(),
+        };
+        let texts = self.error.as_ref().map_or(0, String::len) + self.former_key.as_ref().map_or(0, |key| key.len());
+        Self::size_of(key, &self.input) + outcome + texts
+    }
+
+    fn update_index(&self, key: &Arc<str>, index: &mut TaskIndex, change: IndexChange) {
+        let function = index.functions.entry(self.input.type_id).or_default();
+        match self.retry_at {
+            Some(_) if self.is_queued() => change.in_set(&mut function.queued, (self.number, key.clone())),
+            Some(at) => change.in_set(&mut function.retries, (at, key.clone())),
+            None => {
+                change.in_total(&mut function.active, 1);
+                change.in_total(&mut index.active_bytes, self.size(key));
+                change.in_set(&mut index.active, (self.number, key.clone()));
+            }
+        }
+        if self.is_stuck() {
+            change.in_set(&mut index.stuck, (self.result().is_some(), self.made_at, key.clone()));
+        }
+        if let Some(result) = self.result() {
+            change.in_set(&mut index.with_result, key.clone());
+            change.in_total(&mut index.result_bytes, result.size());
+        }
+        change.in_total(&mut index.failed, self.has_failed().into());
+        change.in_counts(&mut index.fingerprints, self.input.value.fingerprint);
+        index.last_number = index.last_number.max(self.number);
+    }
+}
+
+impl Entries<StoredTask> {
+    /// Returns when the actor has to run for its tasks.
+    #[must_use]
+    pub fn due(&self) -> Option<UnixMillis> {
+        let index = self.index();
+        let next = index.functions.values().flat_map(|of| of.retries.first().into_iter().chain(of.queued.first()));
+        index.active.first().into_iter().chain(next).map(|(_, key)| self[key].due()).min()
     }
 }

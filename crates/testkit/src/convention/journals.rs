@@ -210,7 +210,7 @@ macro_rules! journal {
 }
 
 journal!(StrictJournal, true, "sim.strict", durable = "always", transactional, idle = "1s");
-journal!(LazyJournal, false, "sim.relaxed", durable, within = "200ms", idle = "1s");
+journal!(LazyJournal, false, "sim.relaxed", durable, within = "200ms", idle = "1s", keep_keys = "1m");
 
 /// Passes one parcel on and deletes itself. A repeat that arrived after the deletion would create it again, and duplicate the parcel.
 #[data]

@@ -244,9 +244,14 @@ fn every_watcher_gets_exactly_one_terminated_and_subscribers_learn_of_every_gap(
 fn each_planted_fault_of_workflows_is_found() {
     let symptoms = ["has not committed it", "has taken effect twice", "was never committed"];
     for (fault, symptom) in planted::OF_WORKFLOWS.into_iter().zip(symptoms) {
-        let (seed, found) = seeds::first_to_find(fault, convention::workflows);
+        // A fault can break several guarantees. Only the check that is meant for it counts.
+        let run = |seed| match convention::workflows(seed) {
+            Err(found) if found.what.contains(symptom) => Err(found),
+            _ => Ok(()),
+        };
+        let (seed, found) = seeds::first_to_find(fault, run);
         println!("{fault:?}: found by seed {seed}: {}", found.what);
-        assert!(found.what.contains(symptom), "{}", found.what);
+        assert!(convention::workflows(seed).is_ok(), "seed {seed} also fails without the fault");
     }
 }
 

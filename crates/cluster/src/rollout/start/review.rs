@@ -228,9 +228,7 @@ impl<'a> TypeReview<'a> {
     }
 
     fn note_replies(&mut self, name: &str, record: &WorkflowRecord) {
-        let replies = record.replies.iter().filter_map(|reply| reply.outcome.as_ref()?.as_ref().ok());
-        let fingerprints = BTreeSet::from_iter(replies.map(|reply| reply.fingerprint));
-        for shape in fingerprints.iter().filter_map(|fingerprint| record.shapes.get(fingerprint)) {
+        for shape in record.reply_fingerprints().iter().filter_map(|fingerprint| record.shapes.get(fingerprint)) {
             if self.replies.len() < FINDINGS_MAX || self.replies.contains_key(&shape.0[..]) {
                 self.replies.entry(shape.0.to_vec()).or_default().add(name);
             }

@@ -11,7 +11,7 @@ use super::{
 use crate::workflow::{Delivery, DeliveryId, UnixMillis, WorkflowRecord};
 use odeon_protocol::{
     Address,
-    limits::{DELIVERIES_IN_FLIGHT_MAX, OUTBOX_DELIVERIES, WORKFLOW_BYTES_MAX},
+    limits::{DELIVERIES_IN_FLIGHT_MAX, OUTBOX_DELIVERIES, OUTBOX_RECORD_BYTES},
     planted::scaled,
 };
 use std::{
@@ -99,10 +99,12 @@ const fn is_stalled(delivery: &Delivery, progress: &Progress) -> bool {
 }
 
 impl Outbox {
-    /// Returns whether a handler's deliveries of this [size](super::size_of_entry) go to the backlog.
+    /// Returns whether a handler's deliveries go to the backlog, given their number and their [size](super::size_of_entry).
     #[must_use]
-    pub fn overflows_with(&self, bytes: usize) -> bool {
-        !self.backlog.deliveries.is_empty() || self.size() + bytes > scaled(WORKFLOW_BYTES_MAX)
+    pub fn overflows_with(&self, count: usize, bytes: usize) -> bool {
+        // A single delivery of an actor whose outbox is just full should not need a table.
+        let are_many = count > OUTBOX_DELIVERIES || self.progress.len() + count > 2 * OUTBOX_DELIVERIES;
+        !self.backlog.deliveries.is_empty() || are_many || self.size() + bytes > scaled(OUTBOX_RECORD_BYTES)
     }
 
     /// Adds a delivery to the backlog.
@@ -124,7 +126,7 @@ impl Outbox {
         let mut window = Window::default();
         entries.for_each(|(delivery, of)| window.add(delivery, of));
         while window.total < scaled(OUTBOX_DELIVERIES)
-            && self.size() < scaled(WORKFLOW_BYTES_MAX)
+            && self.size() < scaled(OUTBOX_RECORD_BYTES)
             && let Some((id, delivery)) = self.backlog.take(&window)
         {
             window.add(&delivery, &Progress::default());

@@ -3,7 +3,7 @@
 //! An unfinished task keeps its key, and counts the runs that it has prevented. A failed task moves to a key of its own, where it is still
 //! listed, reported, retried and handled.
 
-use super::{Tasks, is_full};
+use super::{Concurrency, Tasks, is_full, queue::must_queue};
 use crate::workflow::{StoredTask, WorkflowRecord};
 use odeon_protocol::{
     limits::FAILED_RUNS_PER_KEY,
@@ -30,18 +30,31 @@ pub fn is_key_free(record: &WorkflowRecord, key: &str) -> bool {
 
 impl Tasks {
     /// Adds a task that `version` contains, unless an unfinished one has its key.
-    pub fn add(&mut self, record: &mut WorkflowRecord, key: Arc<str>, task: StoredTask, version: u64) -> Added {
-        let added = match record.tasks.get_mut(&key) {
+    pub fn add(
+        &mut self,
+        record: &mut WorkflowRecord,
+        key: Arc<str>,
+        task: StoredTask,
+        concurrency: Concurrency<'_>,
+        version: u64,
+    ) -> Added {
+        let added = match record.tasks.get(&key) {
             None => Added::New,
             Some(earlier) if earlier.has_failed() => Added::AfterFailure,
             Some(earlier) => {
-                earlier.skipped_runs = earlier.skipped_runs.saturating_add(1);
-                return Added::Skipped(earlier.skipped_runs);
+                let skipped = earlier.skipped_runs.saturating_add(1);
+                record.tasks.update(&key, |earlier| earlier.skipped_runs = skipped);
+                return Added::Skipped(skipped);
             }
         };
         self.set_aside(record, &key);
-        record.tasks.insert(key.clone(), task);
-        self.uncommitted.push_back((if planted::is(Fault::TaskBeforeSave) { 0 } else { version }, key));
+        let task = StoredTask { number: record.tasks.index().last_number + 1, ..task };
+        if must_queue(record, task.input.type_id, concurrency) {
+            record.tasks.insert(key, StoredTask { retry_at: Some(task.made_at), attempts: 0, ..task });
+        } else {
+            record.tasks.insert(key.clone(), task);
+            self.uncommitted.push_back((if planted::is(Fault::TaskBeforeSave) { 0 } else { version }, key));
+        }
         added
     }
 

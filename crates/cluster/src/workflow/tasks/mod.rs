@@ -7,25 +7,26 @@
 //!     └──── waiting ◀─────┴──────────────────────────────────┘
 //! ```
 //!
-//! A task that becomes active with a stored outcome is ready after the commit, without another attempt.
+//! A task that becomes active with a stored outcome is ready after the commit, without another attempt. A new task is *queued* instead of
+//! active while its function has enough active ones.
 
 mod keys;
+mod queue;
 pub mod suspects;
 #[cfg(test)]
 mod tests;
 
 pub use keys::{Added, is_key_free};
+pub use queue::{Concurrency, next_start};
 
 use super::{SentMessage, StoredTask, TaskOutcome, UnixMillis, WorkflowRecord, after, backoff, crashes};
-use odeon_protocol::limits::{TASK_INPUTS_BYTES, TASK_RESULT_BYTES_MAX, TASKS_PER_ACTOR};
+use odeon_protocol::limits::{TASK_RESULT_BYTES_MAX, TASKS_BYTES};
 use std::{collections::VecDeque, sync::Arc, time::Duration};
 
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 pub(super) const RETRY_DELAY_MAX: Duration = Duration::from_secs(60);
 /// This many crashes in a row usually have another cause than the task, so they do not delay it.
 const EXCUSED_CRASHES: u32 = 2;
-/// The size of a stored task without its key and its messages, roughly.
-const TASK_BYTES: usize = 100;
 
 /// The result of an attempt. A task that returns `()` has no message.
 pub type AttemptResult = Result<Option<SentMessage>, AttemptError>;
@@ -74,7 +75,7 @@ impl AttemptError {
 /// # Errors
 /// Returns an error with the size and the limit.
 pub fn check_size(result: Option<SentMessage>) -> AttemptResult {
-    match result.as_ref().map_or(0, size_of_result) {
+    match result.as_ref().map_or(0, SentMessage::size) {
         ..=TASK_RESULT_BYTES_MAX => Ok(result),
         size => Err(AttemptError::unusable_result(&format!(
             "it has {size} bytes, and the limit is {TASK_RESULT_BYTES_MAX}. Store large data elsewhere, and return its location"
@@ -123,16 +124,6 @@ impl Tasks {
         }
     }
 
-    /// Activates the tasks whose backoff has ended. They continue once `version` is committed.
-    pub fn activate_due(&mut self, record: &mut WorkflowRecord, now: UnixMillis, version: u64) {
-        for (key, task) in &mut record.tasks {
-            if task.retry_at.take_if(|at| *at <= now).is_some() {
-                task.attempts = task.attempts.saturating_add(task.outcome.is_none().into());
-                self.uncommitted.push_back((version, key.clone()));
-            }
-        }
-    }
-
     /// Returns the key of the next task whose attempt has to begin.
     pub fn next_attempt(&mut self, record: &WorkflowRecord, committed: u64) -> Option<Arc<str>> {
         loop {
@@ -153,25 +144,18 @@ impl Tasks {
         limit: u32,
         now: UnixMillis,
     ) {
-        let Some(task) = record.tasks.get_mut(&key) else { return };
-        task.worker_crashes = 0;
-        let AttemptError { text, kind, may_have_run } = match result {
+        let outcome = match result {
             Ok(None) => return drop(record.tasks.remove(&key)),
-            Ok(Some(message)) => return self.ready.push_back((key, TaskOutcome::Returned(message))),
-            Err(error) => error,
+            Ok(Some(message)) => {
+                // The row of a task that has never crashed stays as it is until the handler removes it.
+                if record.tasks.get(&key).is_some_and(|task| task.worker_crashes > 0) {
+                    record.tasks.update(&key, |task| task.worker_crashes = 0);
+                }
+                record.tasks.contains_key(&key).then_some(TaskOutcome::Returned(message))
+            }
+            Err(error) => record.tasks.update(&key, |task| fail_attempt(task, error, limit, now)).flatten(),
         };
-        task.may_have_run |= may_have_run;
-        if kind == ErrorKind::Unsupported {
-            task.attempts = task.attempts.saturating_sub(1);
-            return postpone(task, &text, now);
-        }
-        task.failures = task.failures.saturating_add(1);
-        if kind == ErrorKind::Temporary && task.failures < limit {
-            return postpone(task, &text, now);
-        }
-        task.error = Some(text.clone());
-        task.outcome = Some(TaskOutcome::Failed(text.clone()));
-        self.ready.push_back((key, TaskOutcome::Failed(text)));
+        self.ready.extend(outcome.map(|outcome| (key, outcome)));
     }
 
     /// Returns whether some task waits for a commit.
@@ -184,6 +168,12 @@ impl Tasks {
     #[must_use]
     pub fn has_outcome(&self) -> bool {
         !self.ready.is_empty()
+    }
+
+    /// Returns the oldest outcome.
+    #[must_use]
+    pub fn next_outcome(&self) -> Option<&TaskOutcome> {
+        self.ready.front().map(|(_, outcome)| outcome)
     }
 
     /// Removes the task with the oldest outcome, so that its removal and the changes of its handler are in one save.
@@ -199,20 +189,45 @@ impl Tasks {
             ended.task.retry_at = Some(now);
             keep(record, ended);
         }
-        for (key, task) in record.tasks.iter_mut().filter(|(_, task)| task.retry_at.is_none()) {
+        update_active(record, |key, task| {
             task.retry_at = Some(now);
             if has_begun(key) {
                 task.may_have_run = true;
             } else if task.outcome.is_none() {
                 task.attempts = task.attempts.saturating_sub(1);
             }
-        }
+        });
+    }
+}
+
+/// Counts an attempt without a result. Returns the outcome if the task gets no further one.
+fn fail_attempt(task: &mut StoredTask, error: AttemptError, limit: u32, now: UnixMillis) -> Option<TaskOutcome> {
+    let AttemptError { text, kind, may_have_run } = error;
+    task.worker_crashes = 0;
+    task.may_have_run |= may_have_run;
+    match kind {
+        ErrorKind::Unsupported => task.attempts = task.attempts.saturating_sub(1),
+        ErrorKind::Temporary | ErrorKind::Permanent => task.failures = task.failures.saturating_add(1),
+    }
+    if kind == ErrorKind::Unsupported || kind == ErrorKind::Temporary && task.failures < limit {
+        postpone(task, &text, now);
+        return None;
+    }
+    task.error = Some(text.clone());
+    task.outcome = Some(TaskOutcome::Failed(text));
+    task.outcome.clone()
+}
+
+/// Changes each active task.
+pub fn update_active(record: &mut WorkflowRecord, mut change: impl FnMut(&str, &mut StoredTask)) {
+    for (_, key) in record.tasks.index().active.clone() {
+        record.tasks.update(&key, |task| change(&key, task));
     }
 }
 
 /// Prepares a loaded record. Its active tasks were interrupted by a crash, which one of them may have caused (WF-8).
 pub fn load(record: &mut WorkflowRecord, now: UnixMillis) {
-    for task in record.tasks.values_mut().filter(|task| task.retry_at.is_none()) {
+    update_active(record, |_, task| {
         task.may_have_run |= task.outcome.is_none();
         task.crashes = task.crashes.saturating_add(1);
         task.retry_at = Some(now);
@@ -224,7 +239,7 @@ pub fn load(record: &mut WorkflowRecord, now: UnixMillis) {
                 task.crashes
             ));
         }
-    }
+    });
 }
 
 /// Puts back a task whose outcome could not be handled, so that its handler is retried after a delay.
@@ -244,8 +259,8 @@ pub fn put_back(record: &mut WorkflowRecord, mut ended: EndedTask, error: &str, 
 /// Stores a task with its outcome. If there is no room for its result, the task gets another attempt instead.
 fn keep(record: &mut WorkflowRecord, EndedTask { key, task, outcome }: EndedTask) {
     let mut task = StoredTask { outcome: Some(outcome), ..task };
-    if let Some(size) = task.result().map(size_of_result) {
-        let stored: usize = record.tasks.values().filter_map(StoredTask::result).map(size_of_result).sum();
+    if let Some(size) = task.result().map(SentMessage::size) {
+        let stored = record.tasks.index().result_bytes;
         if task.outcome.take_if(|_| stored + size > TASK_RESULT_BYTES_MAX).is_some() {
             let cause = task.error.map(|error| format!(": {error}")).unwrap_or_default();
             task.error = Some(WorkflowRecord::shorten(&format!(
@@ -266,30 +281,14 @@ fn postpone(task: &mut StoredTask, error: &str, now: UnixMillis) {
     task.error = Some(WorkflowRecord::shorten(error));
 }
 
-fn size_of_result(result: &SentMessage) -> usize {
-    result.message.value.bytes.0.len() + result.shape.0.len()
-}
-
-/// Returns when the next waiting task continues.
-#[must_use]
-pub fn next_retry(record: &WorkflowRecord) -> Option<UnixMillis> {
-    record.tasks.values().filter_map(|task| task.retry_at).min()
-}
-
 /// Returns whether the actor has to keep running for some task.
 #[must_use]
 pub fn is_any_active(record: &WorkflowRecord) -> bool {
-    record.tasks.values().any(|task| task.retry_at.is_none())
-}
-
-/// Returns roughly the size of the stored tasks without their outcomes.
-#[must_use]
-pub fn size(record: &WorkflowRecord) -> usize {
-    record.tasks.iter().map(|(key, task)| TASK_BYTES + 2 * key.len() + task.input.value.bytes.0.len()).sum()
+    !record.tasks.index().active.is_empty()
 }
 
 /// Returns whether the actor has to refuse the messages that add tasks.
 #[must_use]
-pub fn is_full(record: &WorkflowRecord) -> bool {
-    !record.tasks.is_empty() && (record.tasks.len() >= TASKS_PER_ACTOR || size(record) >= TASK_INPUTS_BYTES)
+pub const fn is_full(record: &WorkflowRecord) -> bool {
+    record.tasks.bytes() >= TASKS_BYTES
 }

@@ -1,11 +1,22 @@
 use super::*;
 use crate::workflow::{MUST_RUN, TaskId, tests::message};
+use odeon_protocol::limits::TASKS_AHEAD;
 
 /// Returns tasks with these keys, which version 1 contains.
 fn with(keys: &[&str]) -> (Tasks, WorkflowRecord) {
     let (mut tasks, mut record) = <(Tasks, WorkflowRecord)>::default();
-    keys.iter().for_each(|key| _ = tasks.add(&mut record, (*key).into(), StoredTask::new(TaskId(0), message(1), 0), 1));
+    keys.iter().for_each(|key| {
+        _ = tasks.add(&mut record, (*key).into(), StoredTask::new(TaskId(0), message(1), 0), &|_| 1, 1)
+    });
     (tasks, record)
+}
+
+fn activate(tasks: &mut Tasks, record: &mut WorkflowRecord, now: UnixMillis, version: u64) {
+    tasks.activate_due(record, &|_| 1, |_, _| true, version, now);
+}
+
+fn next_retry(record: &WorkflowRecord) -> Option<UnixMillis> {
+    next_start(record, &|_| 1)
 }
 
 fn result(bytes: usize) -> AttemptResult {
@@ -17,7 +28,7 @@ fn result(bytes: usize) -> AttemptResult {
 /// Lets the next attempt end, at the earliest time. Returns the seconds until the task continues.
 fn attempt((tasks, record): &mut (Tasks, WorkflowRecord), result: AttemptResult, limit: u32) -> Option<u64> {
     let now = next_retry(record).unwrap_or(0);
-    tasks.activate_due(record, now, 1);
+    activate(tasks, record, now, 1);
     let key = tasks.next_attempt(record, 1).unwrap();
     tasks.attempted(record, key, result, limit, now);
     next_retry(record).map(|retry| (retry - now) / 1000)
@@ -57,7 +68,7 @@ fn unhandled_results_are_stored_while_there_is_room() {
     while let Some(ended) = tasks.take_outcome(&mut record) {
         put_back(&mut record, ended, "no", 0);
     }
-    tasks.activate_due(&mut record, 1000, 2);
+    activate(&mut tasks, &mut record, 1000, 2);
     assert_eq!(tasks.next_attempt(&record, 2), Some("b".into()));
     assert_eq!(&*tasks.take_outcome(&mut record).unwrap().key, "a");
     assert!(result(TASK_RESULT_BYTES_MAX + 1).is_err_and(|error| error.may_have_run));
@@ -83,7 +94,7 @@ fn a_task_that_keeps_crashing_its_worker_backs_off() {
         load(&mut record, 0);
         let retry = next_retry(&record).unwrap();
         assert!((longest * 500..=longest * 1000).contains(&retry), "{longest} s: {retry}");
-        Tasks::default().activate_due(&mut record, retry, 1);
+        activate(&mut Tasks::default(), &mut record, retry, 1);
     }
     assert!(record.tasks["a"].may_have_run && record.tasks["a"].failures == 0);
 }
@@ -92,7 +103,10 @@ fn a_task_that_keeps_crashing_its_worker_backs_off() {
 fn an_unfinished_task_counts_the_runs_that_it_prevents() {
     let (mut tasks, mut record) = with(&["a", "a"]);
     assert!(!is_key_free(&record, "a"));
-    assert_eq!(tasks.add(&mut record, "a".into(), StoredTask::new(TaskId(1), message(1), 0), 1), Added::Skipped(2));
+    assert_eq!(
+        tasks.add(&mut record, "a".into(), StoredTask::new(TaskId(1), message(1), 0), &|_| 1, 1),
+        Added::Skipped(2)
+    );
     assert_eq!(record.tasks["a"].id, TaskId(0));
 }
 
@@ -104,7 +118,7 @@ fn failed_tasks_give_up_their_key_and_the_first_and_the_latest_ones_stay() {
         let (tasks, record) = &mut actor;
         assert!(is_key_free(record, "a"));
         let task = StoredTask::new(TaskId(0), message(1), run);
-        assert_eq!(tasks.add(record, "a".into(), task, 1), Added::AfterFailure);
+        assert_eq!(tasks.add(record, "a".into(), task, &|_| 1, 1), Added::AfterFailure);
         assert_eq!(tasks.remove_excess_failures(record, "a").len(), usize::from(run > 10));
     }
     let (mut tasks, mut record) = actor;
@@ -112,4 +126,30 @@ fn failed_tasks_give_up_their_key_and_the_first_and_the_latest_ones_stay() {
     assert_eq!(Vec::from_iter(ended.iter().map(|ended| ended.task.made_at)), [0, 5, 6, 7, 8, 9, 10, 11, 12, 13]);
     assert!(ended.iter().all(|ended| ended.task.former_key.as_deref() == Some("a")));
     assert_eq!(record.tasks["a"].made_at, 14);
+}
+
+#[test]
+fn many_tasks_begin_in_their_order_through_a_stop_and_a_crash_concerns_only_the_active_ones() {
+    let keys = Vec::from_iter((0..1000).map(|number| number.to_string()));
+    let (mut tasks, mut record) = with(&Vec::from_iter(keys.iter().map(String::as_str)));
+    assert_eq!((record.tasks.index().active.len(), next_retry(&record)), (1 + TASKS_AHEAD, None));
+    let mut crashed = record.clone();
+    load(&mut crashed, 0);
+    assert_eq!(crashed.tasks.values().filter(|task| task.may_have_run).count(), 1 + TASKS_AHEAD);
+    tasks.stop(&mut record, |_| false, 5);
+    for key in keys {
+        activate(&mut tasks, &mut record, 5, 1);
+        assert_eq!(tasks.next_attempt(&record, 1).as_deref(), Some(&*key));
+        assert_eq!(record.tasks[&*key].attempts, 1);
+        tasks.attempted(&mut record, key.into(), Ok(None), 1, 5);
+    }
+    assert!(record.is_empty());
+}
+
+#[test]
+fn the_queue_of_one_function_does_not_delay_another() {
+    let keys = Vec::from_iter((0..1000).map(|number| number.to_string()));
+    let (mut tasks, mut record) = with(&Vec::from_iter(keys.iter().map(String::as_str)));
+    tasks.add(&mut record, "other".into(), StoredTask::new(TaskId(0), message(2), 0), &|_| 1, 1);
+    assert!(record.tasks["999"].is_queued() && record.tasks["other"].retry_at.is_none());
 }

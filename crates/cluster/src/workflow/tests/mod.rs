@@ -4,8 +4,8 @@ mod overflow;
 
 use super::{
     outbox::{Attempt, Outbox, Pressure, RecallStatus, returned_by_operator},
-    overflow::{OverflowReader, OverflowWriter},
-    receipts::{Admission, Receipts},
+    overflow::{Missing, OverflowReader, OverflowWriter},
+    receipts::{self, Admission},
     *,
 };
 use crate::table::TableRoot;
@@ -41,8 +41,10 @@ struct Stored {
 }
 
 impl Stored {
-    fn write(&mut self, outbox: &mut Outbox, receipts: &mut Receipts) {
-        self.writer.write(&mut self.root, outbox, receipts);
+    fn write(&mut self, record: &mut WorkflowRecord, outbox: &mut Outbox) {
+        self.writer.write_entries(&mut self.root, record);
+        self.writer.write_backlog(&mut self.root, outbox);
+        record.overflow.has_table = !self.root.buffer().is_empty();
     }
 
     fn read(&self) -> OverflowReader {
@@ -51,11 +53,11 @@ impl Stored {
         reader
     }
 
-    fn load(&mut self, record: &mut WorkflowRecord, now: Time) -> (Outbox, Receipts) {
-        assert_eq!(self.read().found(), record.overflow);
-        let (outbox, receipts, writer) = self.read().load(record, now);
+    fn load(&mut self, record: &mut WorkflowRecord, now: Time) -> Outbox {
+        let (outbox, writer, missing) = self.read().load(record, now);
+        assert_eq!(missing, Missing::default());
         self.writer = writer;
-        (outbox, receipts)
+        outbox
     }
 }
 
@@ -83,7 +85,7 @@ impl Sender {
     fn deliver_among(&mut self, to: &str, bytes: usize) {
         self.sent += 1;
         self.version += 1;
-        match self.outbox.overflows_with(bytes) {
+        match self.outbox.overflows_with(1, bytes) {
             true => self.outbox.add_to_backlog(&mut self.record, delivery(to, message(self.sent)), self.epoch),
             false => self.outbox.add(&mut self.record, delivery(to, message(self.sent)), self.epoch, self.version),
         }
@@ -91,14 +93,14 @@ impl Sender {
 
     fn commit(&mut self) {
         self.version += 1;
-        self.stored.write(&mut self.outbox, &mut Receipts::default());
+        self.stored.write(&mut self.record, &mut self.outbox);
         self.saved = (self.record.clone(), self.sent, self.returned.clone());
         self.committed = self.version;
     }
 
     fn restart(&mut self) {
         (self.record, self.sent, self.returned) = self.saved.clone();
-        self.outbox = self.stored.load(&mut self.record, self.now).0;
+        self.outbox = self.stored.load(&mut self.record, self.now);
         self.epoch += 1;
     }
 
@@ -117,16 +119,17 @@ impl Sender {
 #[derive(Default)]
 struct Receiver {
     record: WorkflowRecord,
-    receipts: Receipts,
     stored: Stored,
     effects: Vec<u64>,
 }
 
 impl Receiver {
     fn restart(&mut self) {
-        self.stored.write(&mut Outbox::default(), &mut self.receipts);
-        let before = std::mem::replace(&mut self.receipts, self.stored.load(&mut self.record, Time::ZERO).1);
-        assert_eq!(self.receipts.overflow, before.overflow);
+        self.stored.write(&mut self.record, &mut Outbox::default());
+        let before = self.record.receipts.clone();
+        self.record.has_only_samples = self.record.overflow.has_table;
+        self.stored.load(&mut self.record, Time::ZERO);
+        assert_eq!(self.record.receipts, before);
     }
 
     fn take(&mut self, request: &WorkflowRequest) -> Result<WorkflowReply, Failure> {
@@ -134,15 +137,15 @@ impl Receiver {
             WorkflowRequest::Deliver { sender, id, previous, message } => (sender, *id, *previous, Some(message)),
             WorkflowRequest::Recall { sender, id } => (sender, *id, None, None),
             WorkflowRequest::Release { sender, deliveries, .. } => {
-                self.receipts.release(&mut self.record, sender, deliveries, 0);
+                receipts::release(&mut self.record, sender, deliveries, 0);
                 return Ok(WorkflowReply::Done);
             }
             other => panic!("{other:?}"),
         };
-        let rejection = match self.receipts.admit(&self.record, sender, id, previous) {
+        let rejection = match receipts::admit(&self.record, sender, id, previous) {
             Admission::New => {
                 let rejection = message.is_none().then(|| returned_by_operator(false));
-                self.receipts.note(&mut self.record, (sender.clone(), id), rejection.clone());
+                receipts::note(&mut self.record, (sender.clone(), id), rejection.clone());
                 self.effects.extend(message.map(|message| message.message.type_id));
                 rejection
             }
@@ -155,10 +158,10 @@ impl Receiver {
     /// Takes a delivery and its release after a restart of the sender.
     fn take_in_doubt(&mut self, sender: &Arc<str>, number: u64) -> Admission {
         let id = DeliveryId { epoch: 1, number };
-        let admission = self.receipts.admit(&self.record, sender, id, None);
+        let admission = receipts::admit(&self.record, sender, id, None);
         if admission == Admission::New {
-            self.receipts.note(&mut self.record, (sender.clone(), id), None);
-            self.receipts.release(&mut self.record, sender, &[(id, true)], 0);
+            receipts::note(&mut self.record, (sender.clone(), id), None);
+            receipts::release(&mut self.record, sender, &[(id, true)], 0);
         }
         admission
     }
@@ -221,7 +224,7 @@ proptest! {
         recalls in prop::collection::vec(0_usize..300, 0..2),
         overflows in any::<bool>(),
     ) {
-        // The receipts then overflow at 3, and the record takes 2 deliveries from the backlog.
+        // The record then takes 2 deliveries from the backlog.
         planted::divide_limits(if overflows && other_receipts == 0 { 128 } else { 1 });
         let mut world = World::default();
         // With these, the receipts in doubt are merged into marks.
@@ -247,7 +250,9 @@ proptest! {
         planted::divide_limits(1);
         let kept = (1..=world.sender.sent).filter(|number| !world.sender.returned.contains(number));
         prop_assert_eq!(&world.receiver.effects, &Vec::from_iter(kept));
-        world.receiver.receipts.expire(&mut world.receiver.record, millis(DELIVERY_LINGERS));
+        receipts::expire(&mut world.receiver.record, millis(DELIVERY_LINGERS));
+        world.sender.commit();
+        world.receiver.restart();
         prop_assert!(world.sender.record.is_empty() && world.receiver.record.is_empty());
     }
 }
@@ -446,7 +451,7 @@ fn receipts_are_bounded_recognize_repeats_when_full_and_make_room_again() {
     let count = (0..).find(|number| receiver.take_in_doubt(&name(*number), 1) == Admission::Full).unwrap();
     assert_eq!(count, RECEIPTS_BYTES_MAX.div_ceil(520));
     assert_eq!(receiver.take_in_doubt(&name(0), 1), Admission::Repeat(None));
-    assert!(receiver.receipts.expire(&mut receiver.record, millis(DELIVERY_LINGERS)));
+    assert!(receipts::expire(&mut receiver.record, millis(DELIVERY_LINGERS)));
     assert_eq!(receiver.take_in_doubt(&name(count), 1), Admission::New);
 }
 

@@ -68,11 +68,11 @@ fn answers_that_deliver_are_taken_as_fast_as_the_backlog_drains() {
 
 #[test]
 fn a_batch_that_lacks_a_row_is_left_out_whole() {
-    let Sender { stored, .. } = with_backlog((0..256).map(|key| key.to_string()));
+    let Sender { stored, record, .. } = with_backlog((0..256).map(|key| key.to_string()));
     for key in stored.root.buffer().keys() {
         let mut damaged = Stored { root: stored.root.clone(), ..Stored::default() };
         damaged.root.remove(key.clone());
-        assert_eq!(damaged.read().found().deliveries, 128);
+        assert_eq!(damaged.read().load(&mut record.clone(), Time::ZERO).2.deliveries, 128);
     }
 }
 

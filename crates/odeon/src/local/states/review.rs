@@ -12,7 +12,7 @@ use odeon_cluster::rollout::{
     start::{ChangedTypes, SchemaRecords, StartTerms, Verdict},
 };
 use odeon_cluster::table::{has_tables, run_now};
-use odeon_cluster::workflow::overflow::with_backlog;
+use odeon_cluster::workflow::overflow::with_all_messages;
 use odeon_protocol::{Reason, checked_json, control::Refusal, workflow::is_placeholder};
 use parking_lot::Mutex;
 use std::{
@@ -138,7 +138,7 @@ fn review(
     // A damaged file is reported when its actor starts.
     let read = |name: &Arc<str>| states.read(name).ok().filter(|file| !is_placeholder(&file.state.0));
     for file in others.iter().filter_map(read) {
-        let whole = run_now(with_backlog(&pages_of(states, &file.name, kind.name), &file.state.0))?;
+        let whole = run_now(with_all_messages(&pages_of(states, &file.name, kind.name), &file.state.0))?;
         // A freely chosen name may begin like those of this type.
         let type_name = file.name.split_once('/').map(|(prefix, _)| prefix).filter(|prefix| *prefix != kind.name);
         review.check_state(
@@ -150,7 +150,7 @@ fn review(
     }
     for file in own.iter().filter_map(read) {
         let pages = pages_of(states, &file.name, kind.name);
-        let whole = run_now(with_backlog(&pages, &file.state.0))?;
+        let whole = run_now(with_all_messages(&pages, &file.state.0))?;
         review.check_state(&file.name, kind.name, file.id.epoch, whole.as_deref().unwrap_or(&file.state.0));
         if let Some(durable) = kind.state().filter(|_| review.needs_trial(kind.name, &file.state.0)) {
             for trial in durable.try_states(std::slice::from_ref(&file.state)) {

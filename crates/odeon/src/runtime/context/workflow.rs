@@ -52,7 +52,8 @@ impl<A: Actor> Context<A> {
     /// It replaces the reminder that has the same `key`. In `start` and `started` an existing reminder keeps its due time, because these
     /// run again whenever the actor is woken.
     ///
-    /// Due times are in UTC. An actor's reminders and tasks can take 1 MiB together, and a handler that exceeds this fails with `Error::TooBig`.
+    /// Due times are in UTC. An actor's reminders and tasks can take 48 MiB together, those of one handler 3 MiB, and one of them 1 MiB. A
+    /// handler that exceeds this fails with `Error::TooBig`.
     ///
     /// # Examples
     ///
@@ -270,8 +271,8 @@ impl<A: Actor> Context<A> {
     ///
     /// # Very many receivers
     ///
-    /// Beyond 1 MiB, deliveries overflow into a backlog in the state store, and enter the outbox a few hundred at a time. All guarantees still
-    /// hold. The outbox counts as full until the backlog has drained.
+    /// More than 512 deliveries of one handler, or more than 1 MiB, overflow into a backlog in the state store. They enter the outbox a few hundred
+    /// at a time, and all guarantees still hold. The outbox counts as full until the backlog has drained.
     ///
     /// - The deliveries of one handler may take 3 MiB in the store, where each takes only the part in which it differs from the previous one. That
     ///   is enough for the same short message to 250,000 numbered receivers, or for 25,000 different messages of 100 bytes.
@@ -287,7 +288,7 @@ impl<A: Actor> Context<A> {
     /// The receiver removes a receipt when the sender has committed the outcome, so its state does not grow with the number of senders. A sender
     /// that restarts with unfinished deliveries leaves a receipt for two minutes.
     ///
-    /// Receipts overflow at 1 MiB too. A receiver keeps at most 32 MiB of them, which is about 800,000 with short names. Further deliveries are
+    /// A receiver keeps at most 32 MiB of receipts, which is about 800,000 with short names. Further deliveries are
     /// retried until there is room.
     ///
     /// # Panics

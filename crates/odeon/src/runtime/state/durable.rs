@@ -192,6 +192,13 @@ impl<A: 'static> Durable<A> {
         self
     }
 
+    /// Keeps idempotency keys for this long instead of 24 hours. A time below one minute counts as one minute.
+    #[must_use]
+    pub fn keep_keys(mut self, kept: Duration) -> Self {
+        self.erased.policy.keep_keys = Some(kept);
+        self
+    }
+
     /// Converts states that were saved as `Old`, for changes that reading fields by name cannot express.
     ///
     /// It applies to states that have the fields of `Old`, and to those that are compatible with `Old` but not with the current type.
@@ -257,6 +264,7 @@ impl ErasedDurable {
                 transactional: None,
                 idle: None,
                 expire: None,
+                keep_keys: None,
                 has_unsaved_fields,
                 has_tables,
                 has_opaque_fields,

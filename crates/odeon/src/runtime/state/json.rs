@@ -118,7 +118,7 @@ pub fn state_from_json(values: &Value, shapes: &Value) -> Result<Vec<u8>> {
         let invalid = || Error::other(format!("`{WORKFLOW_FIELD}` is not valid hexadecimal"));
         workflow::append_serialized(&mut state, &record.as_str().and_then(unhex).ok_or_else(invalid)?);
         let record = WorkflowRecord::of_state(&state).map_err(unreadable_state)?;
-        if record.is_some_and(|record| !record.overflow.is_empty()) {
+        if record.is_some_and(|record| record.overflow.has_table) {
             // An import fills the table with the rows that follow the state.
             workflow::append_overflow(&mut state, &Default::default());
         }

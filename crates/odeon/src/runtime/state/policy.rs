@@ -15,6 +15,8 @@ pub(crate) struct StatePolicy {
     pub(crate) idle: Option<Duration>,
     /// The time without a message after which the actor is deleted.
     pub(crate) expire: Option<Duration>,
+    /// For how long idempotency keys are kept, if that is not the default.
+    pub(crate) keep_keys: Option<Duration>,
     /// Whether the actor has fields besides its state, which a move would reset.
     pub(crate) has_unsaved_fields: bool,
     pub(crate) has_tables: bool,

@@ -57,7 +57,7 @@ fn ids_of(tables: &[RawTable]) -> Vec<TableId> {
 impl ActorTables {
     /// Takes over the tables that an instance has loaded.
     pub(crate) fn new(flusher: Flusher, tables: &[RawTable]) -> Self {
-        let buffered_bytes = tables.iter().map(|table| table.lock().root.buffered_bytes()).sum();
+        let buffered_bytes = tables.iter().map(RawTable::buffered_bytes).sum();
         Self {
             flusher,
             ids: ids_of(tables),

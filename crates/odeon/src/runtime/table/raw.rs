@@ -61,6 +61,11 @@ impl RawTable {
         change(Arc::make_mut(&mut self.lock().root))
     }
 
+    /// Returns the size of the changes that are not in pages.
+    pub(crate) fn buffered_bytes(&self) -> usize {
+        self.lock().root.buffered_bytes()
+    }
+
     pub(super) fn root(&self) -> Arc<TableRoot> {
         self.lock().root.clone()
     }

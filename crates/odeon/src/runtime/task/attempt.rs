@@ -17,7 +17,9 @@ use odeon_cluster::workflow::{
 use odeon_protocol::state::StateBytes;
 use parking_lot::Mutex;
 use std::{
+    collections::BTreeMap,
     future::poll_fn,
+    mem,
     panic::{AssertUnwindSafe, catch_unwind},
     pin::pin,
     sync::{
@@ -32,6 +34,24 @@ use tokio::task::AbortHandle;
 pub(crate) struct Attempt {
     pub(crate) task: Task,
     future: AbortHandle,
+}
+
+/// What the attempts of one actor share.
+#[derive(Default)]
+pub(crate) struct AttemptGroup {
+    /// The [`AttemptState::turn`] of each function, by the address of its description.
+    turns: BTreeMap<usize, Arc<tokio::sync::Mutex<()>>>,
+    /// The keys of the attempts that have a result.
+    ended: Option<EndedKeys>,
+}
+
+type EndedKeys = Arc<Mutex<Vec<Arc<str>>>>;
+
+impl AttemptGroup {
+    /// Returns the keys of the attempts that have ended since the previous call.
+    pub(crate) fn take_ended(&self) -> Vec<Arc<str>> {
+        self.ended.as_ref().map(|ended| mem::take(&mut *ended.lock())).unwrap_or_default()
+    }
 }
 
 /// The data that an attempt shares with its actor.
@@ -53,30 +73,31 @@ pub(crate) struct AttemptState {
 }
 
 impl Attempt {
-    /// Queues an attempt. The actor is signalled when it has ended. `others` are the actor's other attempts.
-    pub(crate) fn begin<'a>(
+    /// Queues an attempt. The actor is signalled when it has ended.
+    pub(crate) fn begin(
         cell: &Arc<dyn AnyCell>,
         kind: &'static TaskKind,
         key: Arc<str>,
         stored: &StoredTask,
         shape: StateBytes,
-        mut others: impl Iterator<Item = &'a Self>,
+        group: &mut AttemptGroup,
     ) -> Self {
-        let sibling = others.find(|other| std::ptr::eq(other.task.0.kind, kind));
         let task = Task(Arc::new(AttemptState {
             kind,
             cell: Arc::downgrade(cell),
             system: cell.head().system.clone(),
             id: stored.id.to_string(),
-            key: stored.former_key.clone().unwrap_or(key),
+            key: stored.former_key.clone().unwrap_or_else(|| key.clone()),
             actor: cell.head().label(),
             number: stored.attempts,
-            turn: sibling.map_or_else(Arc::default, |sibling| sibling.task.0.turn.clone()),
+            turn: group.turns.entry(std::ptr::from_ref(kind).addr()).or_default().clone(),
             begun: OnceLock::new(),
             sleeps_until: AtomicU64::new(0),
             result: Mutex::new(None),
         }));
-        let future = untyped::spawn(cell.clone(), Box::pin(run(task.clone(), stored.input.value.clone(), shape)));
+        let ended = group.ended.get_or_insert_default().clone();
+        let run = run(task.clone(), stored.input.value.clone(), shape, move || ended.lock().push(key));
+        let future = untyped::spawn(cell.clone(), Box::pin(run));
         Self { task, future: future.abort_handle() }
     }
 
@@ -108,7 +129,7 @@ impl AttemptState {
     }
 }
 
-async fn run(task: Task, input: StoredValue, shape: StateBytes) {
+async fn run(task: Task, input: StoredValue, shape: StateBytes, note_end: impl FnOnce()) {
     let AttemptState { kind, system, begun, result, cell, .. } = &*task.0;
     let _permit = system.tasks.limit(kind).acquire(&task.0).await;
     let deadline = system.clock.monotonic().saturating_add(clock::nanos(kind.options.timeout));
@@ -125,6 +146,7 @@ async fn run(task: Task, input: StoredValue, shape: StateBytes) {
         }
     };
     *result.lock() = Some(outcome);
+    note_end();
     cell.upgrade().iter().for_each(|cell| cell::signal(cell, SAVE_DUE));
 }
 

@@ -13,7 +13,7 @@ mod limit;
 mod output;
 mod pool;
 
-pub(crate) use attempt::{Attempt, AttemptState};
+pub(crate) use attempt::{Attempt, AttemptGroup, AttemptState};
 pub use kind::TaskOptions;
 pub(crate) use kind::{TaskBody, TaskKind, typed_body};
 pub use output::{TaskOutput, TaskValue};
@@ -63,8 +63,9 @@ pub trait TaskHandler<M: Message>: Actor {
 ///
 /// # Limits
 ///
-/// Once an actor has 1,024 tasks or 512 KiB of inputs, it refuses some messages with `Error::Full` until tasks finish or are cancelled. These are the
-/// message types whose handlers have already added a task in this process. One handler can add more, up to 1 MiB together with the reminders.
+/// Once an actor has 24 MiB of tasks, it refuses some messages with `Error::Full` until tasks finish or are cancelled. These are the
+/// message types whose handlers have already added a task in this process. One handler can add 3 MiB, and one input can have 1 MiB.
+/// The tasks of a function begin in the order of their creation. They wait while the running tasks of their actor have 1 MiB of inputs.
 ///
 /// A result that exceeds 512 KiB or cannot be serialized causes [`TaskFailed`] at once, because a retry would only repeat the effect. An actor
 /// saves at most 512 KiB of results that it could not handle. The tasks whose results do not fit run again.

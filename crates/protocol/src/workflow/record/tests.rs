@@ -1,11 +1,12 @@
 use super::*;
 use crate::{
+    Reason,
     shape::{begin_state, read_fields},
     state::{hex, unhex},
-    workflow::{CancellationCause, MUST_RUN, TaskId, TaskOutcome},
+    workflow::{CancellationCause, CronSchedule, MUST_RUN, Rejection, TaskId, TaskOutcome},
 };
 
-fn full() -> WorkflowRecord {
+pub(in crate::workflow) fn full() -> WorkflowRecord {
     let value = |fingerprint| StoredValue { fingerprint, bytes: vec![7].into() };
     let message = |fingerprint| StoredMessage { name: "m".into(), type_id: 3, value: value(fingerprint) };
     let id = DeliveryId { epoch: 2, number: 1 };
@@ -38,9 +39,10 @@ fn saved(mut record: WorkflowRecord) -> Vec<u8> {
 /// Stored data has to open in every later release, so these bytes must never change.
 #[test]
 fn the_format_is_pinned() {
-    const STATE: &str = "0101000000610000000001000000010900000023776f726b666c6f7701000000005b0000003c00000000000000\
-        01010172016d030101073209013c01026e6f0102010103742f6201000000000101016d03020107000000010374\
-        2f630201010b026e6f00010801016b0405010003010701065a00460301010202010203010209";
+    const STATE: &str = "0101000000610000000001000000010900000023776f726b666c6f770100000000700000003c00000000000000040102\
+        010103742f6201000000000101016d0302010700000000000001016b040501000301070000000001065a004603010102\
+        0201020301020900000000010172016d030101073209013c01026e6f00000103742f630201010b026e6f000108000000\
+        0000000000";
     assert_eq!(hex(&saved(full())), STATE);
     assert_eq!(WorkflowRecord::of_state(&unhex(STATE).unwrap()), Ok(Some(full())));
 }
@@ -56,7 +58,7 @@ fn the_record_is_not_one_of_the_states_fields_and_an_empty_one_is_not_written() 
 fn the_due_time_is_the_earliest_work_and_unused_schemas_are_dropped() {
     let mut record = full();
     assert_eq!(due_of(&saved(record.clone())), Some(60), "the retry of the reminder");
-    record.reminders.clear();
+    record.reminders = Entries::default();
     assert_eq!(due_of(&saved(record.clone())), Some(70));
     record.outbox.clear();
     assert_eq!(due_of(&saved(record.clone())), Some(90));
@@ -64,19 +66,6 @@ fn the_due_time_is_the_earliest_work_and_unused_schemas_are_dropped() {
     let state = saved(record);
     assert_eq!(due_of(&state), None);
     assert_eq!(Vec::from_iter(WorkflowRecord::of_state(&state).unwrap().unwrap().shapes.into_keys()), [3]);
-}
-
-#[test]
-fn the_additions_are_stored_within_version_1() {
-    let mut record = WorkflowRecord { deleting_since: 77, merged_until: 88, ..full() };
-    let first = record.outbox.values().next().unwrap().clone();
-    for (number, made_at, unfinished_attempts) in [(2, 1 << 41, 0), (3, 5, 7), (4, 0, 0)] {
-        let delivery = Delivery { made_at, unfinished_attempts, has_hook_failed: number == 4, ..first.clone() };
-        record.outbox.insert(DeliveryId { epoch: 2, number }, delivery);
-    }
-    let state = saved(record.clone());
-    assert_eq!(value_of_field(&state, WORKFLOW_FIELD).unwrap()[8], 1);
-    assert_eq!(WorkflowRecord::of_state(&state), Ok(Some(record)));
 }
 
 #[test]
@@ -104,15 +93,38 @@ fn a_rejected_delivery_and_a_cancelled_deletion_are_stored_and_keep_the_actor_in
 }
 
 #[test]
-fn a_record_with_only_an_overflow_has_version_2_is_due_and_keeps_its_schemas() {
-    let overflow = Overflow { deliveries: 5, receipts: 6 };
+fn a_record_with_only_a_backlog_is_due_and_keeps_its_schemas() {
+    let overflow = Overflow { has_table: true, deliveries: 5, ..Overflow::default() };
     let record = WorkflowRecord { overflow, resume_at: 7, shapes: full().shapes, ..WorkflowRecord::default() };
     let state = saved(record.clone());
-    assert!(matches!(value_of_field(&state, WORKFLOW_FIELD).unwrap()[8..], [2, .., 5, 6]));
-    assert_eq!((due_of(&state), WorkflowRecord::of_state(&state)), (Some(7), Ok(Some(record))));
+    assert_eq!(due_of(&state), Some(7));
+    assert_eq!(WorkflowRecord::of_state(&state), Ok(Some(WorkflowRecord { has_only_samples: true, ..record })));
 }
 
-fn with_task_and_cron() -> WorkflowRecord {
+#[test]
+fn a_record_with_a_table_stays_small_and_still_tells_its_counts_and_times() {
+    let mut record = WorkflowRecord { overflow: Overflow { has_table: true, ..Overflow::default() }, ..full() };
+    let mut message = record.reminders["r"].message.clone();
+    message.value.bytes = vec![0; 5000].into();
+    for number in 1..=1000 {
+        let key = Arc::<str>::from(number.to_string());
+        let period = u64::from(number < 1000);
+        record.reminders.insert(key.clone(), Reminder::new(message.clone(), 100 + number, period));
+        let task = StoredTask::new(TaskId(0), message.clone(), number);
+        record.tasks.insert(key, StoredTask { retry_at: Some(number + 20), delays: 3, ..task });
+    }
+    let state = saved(record.clone());
+    assert!(state.len() < 400, "{}", state.len());
+    let mut read = WorkflowRecord::of_state(&state).unwrap().unwrap();
+    assert_eq!((read.reminder_count(), read.task_count(), read.receipt_count()), (1001, 1000, 1));
+    assert_eq!(read.tasks.index().stuck.len() + read.overflow.stuck_tasks, 1000);
+    assert_eq!((due_of(&state), read.due()), (Some(21), Some(21)));
+    assert_eq!(read.reminders["r"].error.as_deref(), Some("no"));
+    (read.tasks, read.overflow.tasks) = Default::default();
+    assert_eq!(read.expires_at(), None, "one of the other reminders fires only once");
+}
+
+pub(in crate::workflow) fn with_task_and_cron() -> WorkflowRecord {
     let message = |fingerprint| StoredMessage {
         name: "m".into(),
         type_id: 3,
@@ -122,7 +134,6 @@ fn with_task_and_cron() -> WorkflowRecord {
     let outcome = Some(TaskOutcome::Failed("no".into()));
     let task = StoredTask { failures: 2, delays: 3, crashes: 4, outcome, ..StoredTask::new(TaskId(9), message(2), 8) };
     WorkflowRecord {
-        // The key is the one that the task's wrapper would get.
         reminders: [("#k".into(), Reminder { cron, ..Reminder::new(message(1), 50, 0) })].into(),
         tasks: [("k".into(), task)].into(),
         shapes: [1, 2].map(|fingerprint| (fingerprint, vec![2].into())).into(),
@@ -132,29 +143,12 @@ fn with_task_and_cron() -> WorkflowRecord {
 
 #[test]
 fn the_format_of_tasks_and_cron_reminders_is_pinned() {
-    let stored = wrapping::wrap(&with_task_and_cron()).unwrap();
-    let parts = |key: &str| (&*stored[key].message.name, hex(&stored[key].message.value.bytes.0));
-    assert_eq!(parts("#k"), ("odeon:cron", "016d0301010706406461696c7903555443".to_owned()));
-    assert_eq!(parts("##k"), ("odeon:task", format!("{TASK_OF_0_1_3}000000")));
-}
-
-const TASK_OF_0_1_3: &str = "016b09016d0302010708000102030400000101026e6f";
-
-#[test]
-fn a_task_without_the_appended_fields_is_read() {
-    let mut stored = wrapping::wrap(&with_task_and_cron()).unwrap();
-    stored.get_mut("##k").unwrap().message.value.bytes = unhex(TASK_OF_0_1_3).unwrap().into();
-    let record = wrapping::unwrap(WorkflowRecord { reminders: stored, ..WorkflowRecord::default() });
-    assert_eq!(record.unwrap().tasks, with_task_and_cron().tasks);
-}
-
-#[test]
-fn tasks_and_cron_reminders_survive_a_save_by_a_worker_that_does_not_know_them() {
-    let state = saved(with_task_and_cron());
-    assert_eq!(due_of(&state), Some(MUST_RUN));
-    let as_seen: WorkflowRecord = decode(&value_of_field(&state, WORKFLOW_FIELD).unwrap()[9..]).unwrap();
-    assert_eq!((as_seen.reminders.len(), as_seen.tasks.len()), (2, 0));
-    assert_eq!(WorkflowRecord::of_state(&saved(as_seen)), Ok(Some(with_task_and_cron())));
+    const STATE: &str = "0101000000610000000001000000010900000023776f726b666c6f7701000000005d0000000100000000000000040000\
+        000000000000000201010202010200000000000102236b016d0301010732000000000106406461696c79035554430101\
+        6b09016d030201070800000102030400000101026e6f000000000000000000000000";
+    assert_eq!(hex(&saved(with_task_and_cron())), STATE);
+    let state = unhex(STATE).unwrap();
+    assert_eq!((due_of(&state), WorkflowRecord::of_state(&state)), (Some(MUST_RUN), Ok(Some(with_task_and_cron()))));
 }
 
 #[test]
@@ -166,6 +160,6 @@ fn a_damaged_or_newer_record_is_refused() {
         state[index] = byte;
         WorkflowRecord::of_state(&state)
     };
-    assert_eq!(altered(version, 4), Err(SavedStateError::Format(4)));
+    assert_eq!(altered(version, 6), Err(SavedStateError::Format(6)));
     assert!(matches!(altered(version + 1, 100), Err(SavedStateError::Damaged(_))));
 }

@@ -9,7 +9,7 @@ use crate::convention::{
 use odeon_protocol::{Time, planted};
 use std::{ops::Range, time::Duration};
 
-/// An outbox is then full with 8 deliveries, and overflows at 16 KiB. An actor has room for about 250 receipts, which overflow at 8.
+/// An outbox is then full with 8 deliveries, and overflows at 16 KiB. An actor has room for about 250 receipts, which overflow at about 5.
 const LIMIT_DIVISOR: usize = 64;
 /// The keys of the relays that only deliver to the sink, of those that feed the graph, and of those in the graph.
 const FAN_IN: Range<u64> = 801..817;

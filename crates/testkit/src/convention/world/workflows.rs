@@ -5,7 +5,7 @@ use crate::convention::{
     journals::{self, JOURNALS, Order, name_of},
     stage,
 };
-use odeon_protocol::operator::OperatorCommand;
+use odeon_protocol::{operator::OperatorCommand, planted};
 use std::time::Duration;
 
 /// It covers an attempt that times out, and the longest delay between two attempts.
@@ -16,6 +16,8 @@ impl ConventionWorld {
         self.quiet = true;
         // In half of the runs, the clock of one of the three hosts is wrong by ten minutes.
         let wrong = self.random.below(6) as usize;
+        // In half of the runs, the records are so large that they need a table.
+        planted::divide_limits(if wrong.is_multiple_of(2) { 1 } else { 16 });
         let error = if self.random.chance(50) { 600 } else { -600 };
         for (index, machine) in self.machines.iter_mut().enumerate() {
             machine.set_time_of_day(if index == wrong { error } else { 0 });

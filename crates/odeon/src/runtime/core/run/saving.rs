@@ -174,7 +174,12 @@ impl RunningCell<'_> {
         {
             return Some(self.suspend());
         }
-        if saves.workflow.may_hold_messages() { self.wait_for_workflow(saves) } else { None }
+        if saves.workflow.may_hold_messages()
+            && let Some(next) = self.wait_for_workflow(saves)
+        {
+            return Some(next);
+        }
+        if saves.workflow.has_stored_keys() { self.wait_for_key(saves) } else { None }
     }
 
     /// Returns whether messages have to wait for a flush.

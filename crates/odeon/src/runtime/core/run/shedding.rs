@@ -11,7 +11,7 @@ pub(super) const SHEDS: u8 = 1;
 /// This many entries at the end of the mailbox show the callers' timeout.
 const NEWEST: usize = 8;
 
-fn deadline_of(entry: &mut MailboxEntry) -> Option<Time> {
+pub(super) fn deadline_of(entry: &mut MailboxEntry) -> Option<Time> {
     Some(Time::from_nanos(entry.envelope_mut()?.handle()?.slot()?.facts().deadline))
 }
 

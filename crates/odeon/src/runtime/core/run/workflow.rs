@@ -1,12 +1,13 @@
 //! The steps of the message loop for reminders, deliveries, tasks, keyed asks and deletion.
 
-use super::{NextStep, RunningCell};
+use super::{NextStep, RunningCell, shedding::deadline_of};
 use crate::{
+    clock,
     error::Error,
     runtime::core::{
         envelope::{Envelope, MessageTable},
         saves::{ActorSaves, SAVE_DUE, WAITS_FOR_SAVES},
-        workflow::{self, Builtin, DueWork, Request, Workflow},
+        workflow::{self, Builtin, Checkpoint, DueWork, Request, Workflow},
     },
 };
 use odeon_cluster::workflow::WorkflowRequest;
@@ -48,10 +49,14 @@ impl RunningCell<'_> {
         is_erased.then(|| self.stop())
     }
 
-    /// Lets the actor wait while its outbox is full and draining, or a reminder is being committed. Then runs that reminder.
+    /// Lets the actor wait while its table is flushed, its outbox is full and draining, or a reminder is being committed. Then runs that
+    /// reminder.
     pub(super) fn wait_for_workflow(&mut self, saves: &ActorSaves) -> Option<NextStep> {
         // The previous message's save may have waited for the next one.
         self.save_if_due();
+        if saves.workflow.is_flushing() && !saves.is_failing() {
+            return Some(self.suspend());
+        }
         if saves.workflow.is_full()
             && !saves.workflow.has_waiting_reminder()
             && let Some(next) = self.wait_for_room(saves)
@@ -77,6 +82,25 @@ impl RunningCell<'_> {
         };
         let needs_room = next.get::<Builtin>().is_none_or(|request| matches!(request.0, WorkflowRequest::Keyed { .. }));
         (needs_room && Workflow::open(self.task, saves).holds_messages()).then(|| self.suspend())
+    }
+
+    /// Waits until the idempotency key of the next message is looked up (WF-15). The message stays in the mailbox meanwhile.
+    pub(super) fn wait_for_key(&self, saves: &ActorSaves) -> Option<NextStep> {
+        let next = match self.peek() {
+            Ok(next) => next?,
+            Err(turn) => return Some(NextStep::Stop(turn)),
+        };
+        let Builtin(WorkflowRequest::Keyed { key, message }) = next.get()? else { return None };
+        if Workflow::open(self.task, saves).has_looked_up(key, message) {
+            return None;
+        }
+        let deadline = self.body().batch.iter_mut().next().and_then(deadline_of);
+        if deadline.is_some_and(|deadline| deadline.as_nanos() <= clock::coarse()) {
+            return None;
+        }
+        // The previous message's save may have waited for the next one.
+        self.save_if_due();
+        Some(self.suspend())
     }
 
     #[cold]
@@ -118,31 +142,40 @@ impl RunningCell<'_> {
         match work {
             None => NextStep::Go,
             Some(DueWork::Returned { may_be_retry }) => {
-                let (version, _) = saves.versions();
                 // Only a retry pays for the copy of the state with which the hook's error is saved.
-                // SAFETY: this is the cell's runner (C-1), and nothing is parked.
-                let before = if may_be_retry { unsafe { self.task.state() }.ok() } else { None };
+                let before = may_be_retry.then(|| self.checkpoint(saves)).flatten();
                 self.before_hook(saves, self.head.kind.async_hooks.returned);
-                let returned = Workflow::open(self.task, saves).begin_returned(version, before);
+                let returned = Workflow::open(self.task, saves).begin_returned(before);
                 let Some(returned) = returned else { return NextStep::Go };
                 // SAFETY: this is the cell's runner (C-1), and nothing is parked.
                 let step = unsafe { self.task.returned(returned, self.scratch, &mut Context::from_waker(self.waker)) };
                 self.after(step)
             }
-            Some(work @ (DueWork::Reminder | DueWork::TaskOutcome)) => {
-                let (version, _) = saves.versions();
-                // SAFETY: this is the cell's runner (C-1), and nothing is parked.
-                let before = unsafe { self.task.state() };
-                saves.capture(self.task, || before.clone());
+            Some(work @ (DueWork::Reminder { awaits } | DueWork::TaskOutcome { awaits })) => {
+                let before = self.checkpoint(saves);
+                self.capture_if_slow(saves, awaits);
                 saves.confirm_existence();
                 saves.begin_handler();
                 let envelope = match work {
-                    DueWork::TaskOutcome => Workflow::open(self.task, saves).begin_task_outcome(version, before.ok()),
-                    _ => Workflow::open(self.task, saves).begin_reminder(version, before.ok()),
+                    DueWork::TaskOutcome { .. } => Workflow::open(self.task, saves).begin_task_outcome(before),
+                    _ => Workflow::open(self.task, saves).begin_reminder(before),
                 };
                 envelope.map_or(NextStep::Go, |envelope| self.handle_made(envelope))
             }
         }
+    }
+
+    /// Returns the actor's present fields, unless they cannot be saved. The handler's transaction and the next save reuse them.
+    fn checkpoint(&self, saves: &ActorSaves) -> Option<Box<Checkpoint>> {
+        // SAFETY: this is the cell's runner (C-1), and nothing is parked.
+        let fields = saves.encodings.current().or_else(|| unsafe { self.task.fields() }.ok().map(Into::into))?;
+        if let Some(tables) = &saves.tables {
+            // SAFETY: as above.
+            let fields = unsafe { self.task.tables() };
+            tables.lock().note_save(&fields).ok()?;
+        }
+        saves.encodings.set_current(fields.clone());
+        Some(Checkpoint::new(saves.versions().0, fields))
     }
 
     /// Saves why the handler of a reminder or an outcome, or a `returned` hook, ends the actor, for the next instance and for operators.

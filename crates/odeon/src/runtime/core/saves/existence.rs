@@ -69,6 +69,10 @@ impl Existence {
         [NEW, WAITING, HIDDEN].into_iter().any(|from| self.change(from, UNWANTED))
     }
 
+    pub(crate) fn is_confirmed(&self) -> bool {
+        self.get() == EXISTS
+    }
+
     #[inline]
     pub(crate) fn is_unwanted(&self) -> bool {
         self.get() == UNWANTED

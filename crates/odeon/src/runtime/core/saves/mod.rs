@@ -459,7 +459,7 @@ impl ActorSaves {
             // Another instance holds the name.
             return cell::end(cell, true);
         }
-        if result.is_ok() && self.workflow.awaits_commit() || self.tables.is_some() {
+        if result.is_ok() && self.workflow.awaits_commit() || self.tables.is_some() || self.workflow.is_flushing() {
             cell::signal(cell, SAVE_DUE);
         }
         self.resume(cell);

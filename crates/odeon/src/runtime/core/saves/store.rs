@@ -75,7 +75,7 @@ pub(super) fn hash_of(bytes: &[u8]) -> u64 {
 pub(crate) fn check_size(head: &Head, state: &[u8]) -> Result {
     let Err(StateTooBig { bytes, limit }) = check_state_size(state) else { return Ok(()) };
     let advice = match (limit, largest_field(state)) {
-        (OVERFLOW_ROOT_BYTES_MAX, _) => "Make fewer deliveries in one handler".to_owned(),
+        (OVERFLOW_ROOT_BYTES_MAX, _) => "Make fewer deliveries, reminders and tasks in one handler".to_owned(),
         (STATE_BYTES_MAX, Some(field)) => {
             format!(
                 "Its largest field is `{field}`. Store less in it, keep its rows in a table, or split the actor into several"

@@ -14,6 +14,7 @@ const WITHIN: Duration = Duration::from_secs(1);
 fn machine(always: bool) -> SaveMachine {
     SaveMachine::new(StatePolicy {
         expire: None,
+        keep_keys: None,
         always,
         within: WITHIN,
         idle: None,

@@ -9,17 +9,23 @@ use crate::{
     runtime::core::{cell::Head, saves::ActorSaves},
 };
 use odeon_cluster::workflow::{
-    self, CronSchedule, Delivery, DeliveryBatch, SentMessage, StoredMessage, StoredTask, UnixMillis,
-    outbox::size_of_entry, reminders, task_type_id, tasks,
+    self, CronSchedule, Delivery, DeliveryBatch, Entry, Reminder, SentMessage, StoredMessage, StoredTask, UnixMillis,
+    outbox::size_of_entry, reminders, task_type_id,
 };
 use odeon_protocol::Address;
-use std::{collections::BTreeSet, mem, sync::Arc, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    mem,
+    ops::Deref,
+    sync::Arc,
+    time::Duration,
+};
 
 /// The due index wakes an actor this long after its outbox last made progress. A running actor has finished by then.
 pub(super) const RESUME_DELAY: Duration = Duration::from_secs(3);
 
-/// The size of a reminder without its key and its message, roughly.
-const REMINDER_BYTES: usize = 28;
+/// The size of a removed row without its key, roughly.
+const REMOVAL_BYTES: usize = 16;
 
 /// One call of a context's method.
 pub(crate) enum Change {
@@ -39,21 +45,65 @@ impl Change {
         Ok(Self::Remind { key: key.into(), due, period: 0, cron: Some(Arc::new(schedule)), message })
     }
 
-    /// Returns by how much the change can grow the reminders and tasks, at most.
-    fn size(&self) -> usize {
-        const OVERHEAD: usize = 100;
-        let of = |SentMessage { message, shape }: &SentMessage| {
-            OVERHEAD + message.name.len() + message.value.bytes.0.len() + shape.0.len()
-        };
+    /// Returns the size of the reminder or the task that it adds.
+    fn entry_size(&self) -> usize {
         match self {
-            Self::Remind { key, message, .. } => key.len() + of(message),
-            Self::RunTask { key, input } => 2 * key.len() + of(input),
+            Self::Remind { key, message, .. } => Reminder::size_of(key, &message.message),
+            Self::RunTask { key, input } => StoredTask::size_of(key, &input.message),
             Self::Cancel(_) | Self::CancelTask(_) | Self::Deliver { .. } | Self::Delete => 0,
+        }
+    }
+
+    /// Returns the room that it takes in the next save, unless it is a delivery.
+    fn row_size(&self) -> usize {
+        match self {
+            Self::Cancel(key) | Self::CancelTask(key) => REMOVAL_BYTES + key.len(),
+            other => other.entry_size(),
         }
     }
 
     pub(super) fn concerns_reminder(&self, wanted: &str) -> bool {
         matches!(self, Self::Remind { key, .. } | Self::Cancel(key) if **key == *wanted)
+    }
+}
+
+/// The changes of the running handler.
+#[derive(Default)]
+pub(super) struct Staged {
+    changes: Vec<Change>,
+    /// For the key of each task that it has run or cancelled, whether it has last run it.
+    task_keys: BTreeMap<Arc<str>, bool>,
+}
+
+impl Staged {
+    pub(super) fn push(&mut self, change: Change) {
+        if let Change::RunTask { key, .. } | Change::CancelTask(key) = &change {
+            self.task_keys.insert(key.clone(), matches!(change, Change::RunTask { .. }));
+        }
+        self.changes.push(change);
+    }
+
+    /// Returns whether the handler has last used a key to run a task, or `None` if it has not used the key.
+    pub(super) fn has_taken_key(&self, key: &str) -> Option<bool> {
+        self.task_keys.get(key).copied()
+    }
+
+    /// Returns the size of the largest reminder or task.
+    pub(super) fn largest_entry(&self) -> usize {
+        self.iter().map(Change::entry_size).max().unwrap_or(0)
+    }
+
+    /// Returns the room that the changes of reminders and tasks take in the next save.
+    pub(super) fn row_bytes(&self) -> usize {
+        self.iter().map(Change::row_size).sum()
+    }
+}
+
+impl Deref for Staged {
+    type Target = [Change];
+
+    fn deref(&self) -> &[Change] {
+        &self.changes
     }
 }
 
@@ -74,8 +124,8 @@ impl WorkflowState {
         }
         let now = head.system.clock.now();
         let (version, _) = saves.versions();
-        let overflows = self.outbox.overflows_with(self.size_of_staged_deliveries());
-        for change in mem::take(&mut self.staged) {
+        let overflows = self.outbox.overflows_with(self.staged_deliveries().count(), self.size_of_staged_deliveries());
+        for change in mem::take(&mut self.staged).changes {
             match change {
                 Change::Remind { key, due, period, cron, message } => {
                     let message = self.keep_shape(message);
@@ -116,15 +166,14 @@ impl WorkflowState {
 
     /// Returns roughly the size of the reminders and the tasks after the staged changes, or 0 if these add nothing.
     pub(super) fn size_with_staged(&self) -> usize {
-        let added @ 1.. = self.staged.iter().map(Change::size).sum::<usize>() else { return 0 };
+        let added @ 1.. = self.staged.iter().map(Change::entry_size).sum::<usize>() else { return 0 };
         let replaced = BTreeSet::from_iter(self.staged.iter().filter_map(|change| match change {
             Change::Remind { key, .. } | Change::Cancel(key) => Some(key),
             _ => None,
         }));
-        let kept = self.record.reminders.iter().filter(|(key, _)| !replaced.contains(key));
-        let kept =
-            kept.map(|(key, of)| REMINDER_BYTES + key.len() + of.message.name.len() + of.message.value.bytes.0.len());
-        added + kept.sum::<usize>() + tasks::size(&self.record)
+        let reminders = &self.record.reminders;
+        let freed: usize = replaced.into_iter().filter_map(|key| Some(reminders.get(key)?.size(key))).sum();
+        added + reminders.bytes() - freed + self.record.tasks.bytes()
     }
 
     fn staged_deliveries(&self) -> impl Iterator<Item = (&Address, bool, &StoredMessage)> {

@@ -9,10 +9,9 @@ use crate::{
     },
 };
 use odeon_cluster::workflow::{
-    CancellationCause, WorkflowReply, deletion, outbox::Outbox, placeholder::Placeholder, receipts::Receipts,
-    tasks::Tasks,
+    CancellationCause, WorkflowReply, deletion, outbox::Outbox, placeholder::Placeholder, tasks::Tasks,
 };
-use odeon_protocol::workflow::Overflow;
+use odeon_protocol::workflow::{Entries, Overflow};
 use std::{mem, sync::Arc};
 use tokio::sync::oneshot;
 
@@ -44,7 +43,7 @@ impl Workflow<'_> {
         if let discarded @ 1.. = state.record.tasks.len() {
             tracing::warn!(actor = %self.head.label(), discarded, "discarding the tasks of an actor that is deleted by force");
         }
-        state.record.tasks.clear();
+        state.record.tasks = Entries::default();
         state.tasks = Tasks::default();
         state.task_attempts.clear();
         state.task_places.clear();
@@ -55,11 +54,14 @@ impl Workflow<'_> {
         let error = Error::NoSuchActor(format!("{} was deleted by force", self.head.label()));
         state.returns.drain(..).for_each(|pending| pending.asker.fail(error.clone()));
         state.record.outbox.clear();
-        state.record.receipts.clear();
+        state.record.receipts = Entries::default();
         state.outbox = Outbox::default();
-        state.receipts = Receipts::default();
         state.attempts.clear();
         state.record.overflow = Overflow::default();
+        // The removals of so many rows might not fit into a save, so the whole table goes.
+        state.record.reminders = Entries::default();
+        state.record.keys.count = 0;
+        state.discard_table();
     }
 
     /// Keeps an actor whose state has something of value, or may get it from a handler or hook that has to run.

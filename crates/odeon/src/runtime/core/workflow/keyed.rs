@@ -2,7 +2,7 @@
 
 mod value_hash;
 
-use super::{Workflow, message, requests::ASKERS_MAX, steps::Job};
+use super::{Workflow, message, requests::ASKERS_MAX, steps::Job, stored_keys::spellings};
 use crate::{
     data::shape::WrittenAs,
     error::{Error, Result},
@@ -16,10 +16,10 @@ use crate::{
     },
 };
 use odeon_cluster::workflow::{
-    KeyedMessage, StoredValue, WorkflowReply, check_idempotency_key,
+    KeyedMessage, StoredReply, StoredValue, WorkflowReply, check_idempotency_key,
     replies::{self, KeyAdmission, MessageHash},
 };
-use odeon_protocol::{Direct, frame::Codec, hash::fnv1a_from, state::StateBytes};
+use odeon_protocol::{Direct, frame::Codec, hash::fnv1a_from, limits::IDEMPOTENCY_KEYS_MAX, state::StateBytes};
 use parking_lot::Mutex;
 use std::{
     any::{Any, TypeId},
@@ -70,12 +70,13 @@ impl Workflow<'_> {
         asker: ReplyHandle,
         origin: MessageOrigin,
     ) -> Option<(Envelope, Job)> {
-        let (key, codec) = match message {
-            KeyedMessage::Json { .. } => (replies::stored_spelling(&self.state.record, key), Codec::Json),
-            KeyedMessage::Typed(_) => (key, Codec::Postcard),
+        let codec = match message {
+            KeyedMessage::Json { .. } => Codec::Json,
+            KeyedMessage::Typed(_) => Codec::Postcard,
         };
         let mut askers = vec![Asker { handle: asker, codec }];
-        match self.admit_keyed(&key, &message, &mut askers) {
+        let earlier = self.earlier_use(&spellings(&key, &message));
+        match earlier.and_then(|earlier| self.admit_keyed(&key, earlier.as_ref(), &message, &mut askers)) {
             Ok(Some((mut envelope, slot, message_hash))) => {
                 envelope.origin = origin;
                 Some((envelope, Job::Keyed { pending: Some(PendingKey { key, slot, askers }), message_hash }))
@@ -92,9 +93,11 @@ impl Workflow<'_> {
     fn admit_keyed(
         &mut self,
         key: &str,
+        earlier: Option<&StoredReply>,
         message: &KeyedMessage,
         askers: &mut Vec<Asker>,
     ) -> Result<Option<(Envelope, Arc<RecordingSlot>, u64)>> {
+        let key = earlier.map_or(key, |earlier| &earlier.key);
         check_idempotency_key(key).map_err(Error::Unsupported)?;
         let head = self.head;
         let (entry, written, bytes) = match message {
@@ -115,11 +118,11 @@ impl Workflow<'_> {
             }
         };
         let of_bytes = fnv1a_from(entry.ask.type_id ^ u64::from(written.codec == Codec::Json), bytes);
-        let hash = match replies::hash_of_repeat(&self.state.record, key, of_bytes) {
+        let hash = match earlier.and_then(|earlier| replies::hash_of_repeat(earlier, of_bytes)) {
             Some(stored) => stored,
             None => MessageHash::new(of_bytes, hash_of_value(head, entry, &written, bytes)?),
         };
-        match replies::admit(&mut self.state.record, key, hash, head.system.clock.now()) {
+        match replies::admit(&self.state.record, earlier, hash) {
             KeyAdmission::New if entry.ask.reads => self.check_not_deleting()?,
             KeyAdmission::New => self.check_room(entry.ask.type_id)?,
             KeyAdmission::Repeat(outcome) => return self.repeat(key, entry, outcome, askers).map(|()| None),
@@ -131,9 +134,16 @@ impl Workflow<'_> {
                 );
                 return Err(Error::Unsupported(text));
             }
-            KeyAdmission::Full => {
+            KeyAdmission::TooMany => {
                 return Err(Error::Full(format!(
-                    "{} has stored too many idempotency keys within the last minute. Retry later",
+                    "{} has reached its limit of {IDEMPOTENCY_KEYS_MAX} idempotency keys. Retry after some have expired, or give its \
+                     type a shorter `keep_keys`",
+                    head.label()
+                )));
+            }
+            KeyAdmission::RecordFull => {
+                return Err(Error::Full(format!(
+                    "{} has too many idempotency keys whose replies are deferred, or whose asks have all failed. Retry later",
                     head.label()
                 )));
             }
@@ -169,9 +179,7 @@ impl Workflow<'_> {
             pending.askers.append(askers);
             return Ok(());
         }
-        let lost = || {
-            Err(format!("{label}: the message was handled, but the actor stopped before it sent its deferred reply"))
-        };
+        let lost = || Err(lost_reply(self.head));
         let shape_of =
             |value: &StoredValue| self.state.record.shapes.get(&value.fingerprint).cloned().unwrap_or_default();
         let recorded =
@@ -232,6 +240,11 @@ impl Workflow<'_> {
             self.answer_after_commit(handle, reply.map_err(Error::Handler));
         }
     }
+}
+
+/// Returns the outcome of a keyed ask whose reply was still deferred when its instance ended.
+pub(super) fn lost_reply(head: &Head) -> String {
+    format!("{}: the message was handled, but the actor stopped before it sent its deferred reply", head.label())
 }
 
 /// Returns a hash that is the same for all messages that the handler would receive as equal values.

@@ -9,7 +9,8 @@
 //! | `requests`, `keyed` | deliveries, releases and keyed asks that arrive |
 //! | `steps` | what happens before and after a handler |
 //! | `poll` | what happens between two messages: sending, housekeeping and alarms |
-//! | `overflow` | the table with the deliveries and receipts that do not fit into the record |
+//! | `overflow` | the table of a large record |
+//! | `stored_keys` | finds and expires the idempotency keys in that table |
 //! | `new_reminders` | makes a reminder wait for its commit |
 //! | `cron` | finds the next time of a cron reminder |
 //! | `tasks` | starts the attempts of tasks, and takes their outcomes |
@@ -38,6 +39,7 @@ mod overflow;
 mod poll;
 mod requests;
 mod steps;
+mod stored_keys;
 mod tasks;
 pub(crate) mod transaction;
 mod unresolved;
@@ -46,7 +48,7 @@ pub(crate) use changes::{Change, stage};
 pub(crate) use deletion::{erase, free_name_at_end};
 pub(crate) use message::{Builtin, BuiltinReply, sent_message, written_as};
 pub(crate) use requests::{Request, answer_needless_wake, take_without_state};
-pub(crate) use steps::DueWork;
+pub(crate) use steps::{Checkpoint, DueWork};
 pub(crate) use tasks::stage_task;
 pub use transaction::Transaction;
 
@@ -57,11 +59,23 @@ use super::{
 };
 use crate::{
     error::{Error, Result},
-    runtime::{migrate, sending::Ask, state, task::Attempt},
+    runtime::{
+        migrate,
+        sending::Ask,
+        state,
+        task::{Attempt, AttemptGroup},
+    },
 };
+use changes::Staged;
 use keyed::PendingKey;
 use new_reminders::NewReminders;
-use odeon_cluster::workflow::{DeliveryId, WorkflowRecord, outbox::Outbox, receipts::Receipts, tasks::Tasks};
+use odeon_cluster::workflow::{
+    DeliveryId, WorkflowRecord,
+    outbox::Outbox,
+    overflow::{Missing, OverflowPolicy},
+    replies,
+    tasks::Tasks,
+};
 use odeon_protocol::Time;
 use operator::PendingReturn;
 use overflow::OverflowTable;
@@ -99,6 +113,12 @@ const IN_TRANSACTION: u16 = 128;
 const REMINDER_WAITS: u16 = 256;
 /// The mailbox has a tick for work that is due.
 const TICK_QUEUED: u16 = 512;
+/// The buffer of the table is full, and a flush will make room.
+const FLUSHING: u16 = 1024;
+/// The table may have idempotency keys.
+const HAS_STORED_KEYS: u16 = 2048;
+/// One more handler could exceed the limit of the reminders and tasks.
+const NEAR_QUOTA: u16 = 4096;
 
 /// The place for an actor's workflow. It stays empty in an actor that uses none.
 #[derive(Default)]
@@ -111,14 +131,15 @@ pub(crate) struct WorkflowSlot {
 struct WorkflowState {
     record: WorkflowRecord,
     outbox: Outbox,
-    receipts: Receipts,
     overflow: Option<Box<OverflowTable>>,
+    overflow_policy: OverflowPolicy,
     /// Whether the next refill from the backlog has to wait for a tick. Refills take turns with the mailbox, because a fan-out would
     /// otherwise cause answers faster than the actor handles them.
     refill_waits: bool,
     new_reminders: NewReminders,
     tasks: Tasks,
     task_attempts: BTreeMap<Arc<str>, Attempt>,
+    attempt_group: AttemptGroup,
     /// The places that the active tasks hold which may be crashing their worker (WF-13).
     task_places: BTreeMap<Arc<str>, OwnedSemaphorePermit>,
     /// The version after whose commit the `returned` hook gets the rejected deliveries that an earlier build has kept.
@@ -126,7 +147,7 @@ struct WorkflowState {
     /// Whether the last tick was for a task's outcome.
     was_outcome_last: bool,
     /// The changes of the running handler. They are applied when it ends or saves.
-    staged: Vec<Change>,
+    staged: Staged,
     /// The managed message whose handler is running.
     job: Option<Job>,
     /// Whether a transaction has undone the running handler.
@@ -146,8 +167,6 @@ struct WorkflowState {
     alarm_at: Option<u64>,
     /// While the outbox is full: when the actor stops waiting for it to drain, on the machine's clock.
     waits_until: Option<u64>,
-    /// The size of the record when it was last written.
-    size: usize,
 }
 
 /// An actor's workflow, locked. Drop it before anything is saved, because a save needs the lock.
@@ -217,9 +236,17 @@ impl WorkflowSlot {
         self.has(REMINDER_WAITS)
     }
 
-    /// Returns whether the outbox is full or a reminder waits.
+    pub(crate) fn is_flushing(&self) -> bool {
+        self.has(FLUSHING)
+    }
+
+    pub(crate) fn has_stored_keys(&self) -> bool {
+        self.has(HAS_STORED_KEYS)
+    }
+
+    /// Returns whether the outbox or the table's buffer is full, or a reminder waits.
     pub(crate) fn may_hold_messages(&self) -> bool {
-        self.has(FULL | REMINDER_WAITS)
+        self.has(FULL | FLUSHING | REMINDER_WAITS)
     }
 
     /// Makes the stop that follows delete the state.
@@ -255,21 +282,32 @@ impl WorkflowSlot {
                 let state = self.lock();
                 let is_awaited =
                     !state.releases.is_empty() || !state.pending_keys.is_empty() || self.has_waiting_reminder();
-                is_awaited || state.housekeeping.is_some() || state.record.is_delivering() || state.record.is_deleting
+                let is_sweeping = state.overflow.as_ref().is_some_and(|overflow| overflow.key_reads.is_sweeping());
+                is_awaited
+                    || is_sweeping
+                    || state.housekeeping.is_some()
+                    || state.record.is_delivering()
+                    || state.record.is_deleting
             }
     }
 
     /// Takes the record from the state that the actor starts with.
     pub(crate) async fn load(&self, head: &Head, saved: &[u8]) -> Result {
         if let Some(mut record) = WorkflowRecord::of_state(saved).map_err(state::unreadable_state)? {
-            let (reader, root) = match record.overflow.is_empty() {
-                true => Default::default(),
-                false => Box::pin(overflow::read(head, saved, record.overflow)).await?,
+            let (reader, root) = match record.overflow.has_table {
+                true => Box::pin(overflow::read(head, saved)).await?,
+                false => Default::default(),
             };
-            let (outbox, receipts, writer) = reader.load(&mut record, Time::from_nanos(head.system.clock.monotonic()));
+            let (outbox, writer, missing) = reader.load(&mut record, Time::from_nanos(head.system.clock.monotonic()));
+            if missing != Missing::default() {
+                let Missing { deliveries, receipts, reminders, tasks } = missing;
+                let actor = head.label();
+                tracing::error!(%actor, deliveries, receipts, reminders, tasks, "an actor was imported without some of its work");
+            }
+            replies::fail_deferred(&mut record, || keyed::lost_reply(head));
+            self.set(HAS_STORED_KEYS, record.keys.count > 0);
             let mut state = self.lock();
             state.outbox = outbox;
-            state.receipts = receipts;
             state.overflow = root.map(|root| OverflowTable::new(head, writer, root));
             tasks::load(head, &mut record);
             migrate::fill_missing_ages(&mut record, &head.system.clock);
@@ -291,10 +329,7 @@ impl WorkflowSlot {
             // The handler has committed a part of its work, which a later panic must not undo.
             *before = None;
         }
-        state.append_overflow(head, bytes);
-        let fields = bytes.len();
-        state.record.append_to(bytes);
-        state.size = bytes.len() - fields;
+        state.append_to(head, saves, bytes);
     }
 
     /// Drops the workflow of an instance that ends, and fails the requests that wait for it.

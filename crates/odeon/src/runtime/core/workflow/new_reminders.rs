@@ -7,7 +7,7 @@
 
 use super::{AWAITS_COMMIT, REMINDER_WAITS, Workflow, poll::signal};
 use crate::{clock, runtime::core::saves::alarm};
-use odeon_cluster::workflow::{UnixMillis, WorkflowRecord};
+use odeon_cluster::workflow::{UnixMillis, WorkflowRecord, reminders};
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 /// How long messages wait behind a reminder that is not committed.
@@ -20,6 +20,8 @@ const ALARM_SLACK: Duration = Duration::from_millis(20);
 pub(super) struct NewReminders {
     /// The first version that contains each.
     versions: BTreeMap<Arc<str>, u64>,
+    /// The highest of those versions.
+    latest: u64,
     /// When the actor takes messages again although a reminder waits, on the machine's clock.
     holds_until: u64,
     /// The committed version when that wait began.
@@ -29,6 +31,14 @@ pub(super) struct NewReminders {
 impl NewReminders {
     pub(super) fn add(&mut self, key: Arc<str>, version: u64) {
         self.versions.insert(key, version);
+        self.latest = self.latest.max(version);
+    }
+
+    /// Forgets all reminders if this version contains them.
+    pub(super) fn note_commit(&mut self, committed: u64) {
+        if self.latest <= committed {
+            self.versions.clear();
+        }
     }
 
     pub(super) fn remove(&mut self, key: &str) {
@@ -37,8 +47,7 @@ impl NewReminders {
 
     /// Returns the version that the next reminder needs, if it is new and due.
     fn needed(&self, record: &WorkflowRecord, now: UnixMillis) -> Option<u64> {
-        let (key, reminder) = record.reminders.iter().min_by_key(|(_, reminder)| reminder.next_attempt())?;
-        self.versions.get(key).copied().filter(|_| reminder.next_attempt() <= now)
+        self.versions.get(reminders::first_due(record, now)?).copied()
     }
 }
 

@@ -66,12 +66,12 @@ impl Workflow<'_> {
                 state.outbox.recall(&state.record, *id, *force).map_err(refused)
             }
             Intervention::RetryReminder(key) => {
-                let reminder = state.record.reminders.get_mut(key).ok_or_else(|| unknown(key))?;
+                let reminder = state.record.reminders.get(key).ok_or_else(|| unknown(key))?;
                 let now = self.head.system.clock.now();
                 if reminder.due > now && reminder.failures == 0 {
                     return Err(Error::Unsupported(format!("{name}: the reminder {key:?} is not due yet")));
                 }
-                reminder.retry_at = reminder.due.min(now);
+                state.record.reminders.update(key, |reminder| reminder.retry_at = reminder.due.min(now));
                 Ok(())
             }
             Intervention::RetryTask(key) => self.retry_task(key),

@@ -20,7 +20,7 @@ use crate::{
 use odeon_cluster::workflow::{
     self, Delivery, DeliveryId, UnixMillis, WorkflowReply,
     outbox::{Attempt, Pressure},
-    reminders, setback, tasks,
+    receipts, reminders, setback,
 };
 use odeon_protocol::{
     Failure,
@@ -71,7 +71,10 @@ impl Workflow<'_> {
         let is_committed = |(version, _): &mut (u64, _)| *version <= committed;
         self.state.releases.extract_if(.., is_committed).for_each(|(_, asker)| answer(asker, WorkflowReply::Done));
         self.state.housekeeping.take_if(|(version, _)| *version <= committed);
-        if setback::advance_retries(&mut self.state.record, self.head.system.clock.now()) {
+        self.state.new_reminders.note_commit(committed);
+        if self.state.has_room_for_rows()
+            && setback::advance_retries(&mut self.state.record, self.head.system.clock.now())
+        {
             self.note_housekeeping(true);
         }
         self.send(committed);
@@ -80,13 +83,14 @@ impl Workflow<'_> {
         self.poll_tasks(committed);
         self.cancel_blocked_deletion();
         self.report_unresolved();
-        self.flush_overflow();
         if self.may_drain() {
             self.drain();
         }
+        self.sweep_keys();
+        self.flush_overflow();
         let now = self.head.system.clock.monotonic();
         if self.state.housekeeping.take_if(|(_, at)| *at <= now).is_some() {
-            self.saves.may_change();
+            self.saves.may_change_workflow();
             self.saves.make_save_due();
         }
         let record = &self.state.record;
@@ -95,7 +99,7 @@ impl Workflow<'_> {
             return true;
         }
         let awaits_commit = !record.outbox.is_empty()
-            || !record.overflow.is_empty()
+            || record.overflow.has_table
             || !self.state.releases.is_empty()
             || self.saves.workflow.has_waiting_reminder()
             || self.state.returns_rejected_after.is_some()
@@ -103,6 +107,11 @@ impl Workflow<'_> {
         self.saves.workflow.set(AWAITS_COMMIT, awaits_commit);
         self.schedule();
         false
+    }
+
+    /// Returns a waker that makes the runner poll the workflow.
+    pub(super) fn waker(&self) -> Waker {
+        Waker::from(Arc::new(Signal(Arc::downgrade(self.cell))))
     }
 
     /// Returns whether the overflow has room to record that entries have left it.
@@ -114,7 +123,7 @@ impl Workflow<'_> {
     fn drain(&mut self) {
         let time = self.head.system.clock.now();
         let state = &mut *self.state;
-        let has_expired = state.receipts.expire(&mut state.record, time);
+        let has_expired = receipts::expire(&mut state.record, time);
         let is_refilled = state.record.overflow.deliveries > 0
             && !state.refill_waits
             && state.outbox.refill(&mut state.record, self.saves.versions().0 + 1, time);
@@ -131,7 +140,7 @@ impl Workflow<'_> {
         }
         // The requests count as sent by a task of the actor, because the actor does not wait for them.
         let _task = current::enter_task(self.head);
-        let waker = Waker::from(Arc::new(Signal(Arc::downgrade(self.cell))));
+        let waker = self.waker();
         let mut cx = Context::from_waker(&waker);
         let name = self.name();
         self.take_answers(0, &mut cx);
@@ -233,7 +242,7 @@ impl Workflow<'_> {
     /// Returns when the next reminder fires or the actor expires, unless these have to wait for something else.
     pub(super) fn next_due(&self) -> Option<UnixMillis> {
         let record = &self.state.record;
-        let may_run = !record.is_deleting && self.state.outbox.pressure() < Pressure::Overfull;
+        let may_run = !record.is_deleting && self.has_room_for_due_work();
         let due = reminders::next(record).into_iter().chain(record.expires_at()).min();
         due.filter(|_| may_run && !self.saves.workflow.has_waiting_reminder())
     }
@@ -245,7 +254,11 @@ impl Workflow<'_> {
 
     /// Returns whether the handler for a task's outcome can run.
     pub(super) fn has_task_outcome(&self) -> bool {
-        self.state.tasks.has_outcome() && self.state.outbox.pressure() < Pressure::Overfull
+        self.state.tasks.has_outcome() && self.has_room_for_due_work()
+    }
+
+    fn has_room_for_due_work(&self) -> bool {
+        self.state.outbox.pressure() < Pressure::Overfull && self.state.has_room_for_rows()
     }
 
     /// Queues a tick if work is due, and sets the alarm for the next work.
@@ -265,13 +278,13 @@ impl Workflow<'_> {
         self.state.waits_until.take_if(|_| !is_full);
         let now = self.monotonic();
         let record = &self.state.record;
-        let awaits_expiry = (record.is_deleting || record.overflow.receipts > 0) && self.may_drain();
-        let receipts = self.state.receipts.next_expiry().filter(|_| awaits_expiry);
+        let awaits_expiry = (record.is_deleting || record.overflow.has_table) && self.may_drain();
+        let receipts = receipts::next_expiry(record).filter(|_| awaits_expiry);
         let times = [
             due.filter(|_| !is_due).map(|due| time.monotonic_at(due)),
             receipts.map(|expires| time.monotonic_at(expires)),
             self.state.outbox.next_retry(now).map(|retry| retry.as_nanos()),
-            tasks::next_retry(record).map(|retry| time.monotonic_at(retry)),
+            self.next_task_start().map(|start| if start <= time.now() { 0 } else { time.monotonic_at(start) }),
             record.needs_operator().then(|| time.monotonic_at(record.report_at)),
             self.state.housekeeping.map(|(_, at)| at),
             self.watch_failing_delivery().map(|delayed| time.monotonic_at(delayed)),

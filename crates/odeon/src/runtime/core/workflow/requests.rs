@@ -15,7 +15,7 @@ use crate::{
 use odeon_cluster::workflow::{
     CancellationCause, DeliveryId, Rejection, SentMessage, WorkflowReply, WorkflowRequest,
     outbox::{Pressure, returned_by_operator},
-    receipts::Admission,
+    receipts::{self, Admission},
 };
 use odeon_protocol::{
     Reason,
@@ -85,13 +85,11 @@ impl Workflow<'_> {
             }
             WorkflowRequest::Intervene(intervention) => self.take_intervention(&intervention, asker),
             WorkflowRequest::Release { sender, deliveries, is_urgent } => {
-                let has_overflowed = self.state.record.overflow.receipts > 0;
-                if has_overflowed && let Err(error) = self.check_overflow_room(OVERFLOW_PAUSE_BYTES) {
+                if let Err(error) = self.check_overflow_room(OVERFLOW_PAUSE_BYTES) {
                     asker.fail(error);
                     return None;
                 }
-                let state = &mut *self.state;
-                state.receipts.release(&mut state.record, &sender, &deliveries, self.head.system.clock.now());
+                receipts::release(&mut self.state.record, &sender, &deliveries, self.head.system.clock.now());
                 let is_urgent = is_urgent || self.state.releases.len() >= RELEASES_WAITING_MAX;
                 let version = self.note_housekeeping(is_urgent);
                 self.state.releases.push((version, asker));
@@ -109,7 +107,7 @@ impl Workflow<'_> {
         previous: Option<DeliveryId>,
         asker: ReplyHandle,
     ) -> Option<ReplyHandle> {
-        match self.state.receipts.admit(&self.state.record, sender, id, previous) {
+        match receipts::admit(&self.state.record, sender, id, previous) {
             Admission::New => return Some(asker),
             Admission::Repeat(rejection) => {
                 self.answer_after_commit(asker, Ok(WorkflowReply::Delivered { has_receipt: true, rejection }));
@@ -164,8 +162,7 @@ impl Workflow<'_> {
         rejection: Option<Rejection>,
         asker: ReplyHandle,
     ) {
-        let state = &mut *self.state;
-        state.receipts.note(&mut state.record, (sender, id), rejection.clone());
+        receipts::note(&mut self.state.record, (sender, id), rejection.clone());
         self.answer_after_commit(asker, Ok(WorkflowReply::Delivered { has_receipt: true, rejection }));
     }
 

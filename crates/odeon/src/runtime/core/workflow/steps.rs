@@ -12,23 +12,32 @@ use crate::{
         supervision::{Returned, ReturnedBody},
     },
 };
+use bytes::Bytes;
 use odeon_cluster::workflow::{
-    CancellationCause, DeliveryId, Rejection, Reminder, WorkflowRecord, crashes,
+    CancellationCause, DeliveryId, Rejection, Reminder, UnixMillis, WorkflowRecord, crashes,
     outbox::{ReturnedDelivery, fail_returned_hook, take_rejected},
-    reminders,
+    receipts, reminders, replies,
     tasks::EndedTask,
 };
 use odeon_protocol::{
     Reason,
-    planted::{self, Fault},
+    limits::TABLE_BUFFERS_BYTES,
+    planted::{self, Fault, scaled},
 };
 use std::{mem, sync::Arc};
 
 /// An actor's state before a handler or hook. If that ends the actor, its error is saved together with this state.
 pub(crate) struct Checkpoint {
     version: u64,
-    fields: Vec<u8>,
-    record: WorkflowRecord,
+    fields: Bytes,
+    /// For a `returned` hook, the record without its reminders, tasks and receipts. The failure of other work undoes its beginning.
+    record: Option<WorkflowRecord>,
+}
+
+impl Checkpoint {
+    pub(crate) fn new(version: u64, fields: Bytes) -> Box<Self> {
+        Box::new(Self { version, fields, record: None })
+    }
 }
 
 /// A managed message.
@@ -74,8 +83,13 @@ pub(crate) enum DueWork {
     Returned {
         may_be_retry: bool,
     },
-    Reminder,
-    TaskOutcome,
+    /// `awaits` is set if the handler is `async`.
+    Reminder {
+        awaits: bool,
+    },
+    TaskOutcome {
+        awaits: bool,
+    },
 }
 
 impl Workflow<'_> {
@@ -83,6 +97,7 @@ impl Workflow<'_> {
     pub(crate) fn start(&mut self) {
         let now = self.head.system.clock.now();
         reminders::apply_expiry(&mut self.state.record, self.saves.policy.expire, now);
+        replies::apply_retention(&mut self.state.record, self.saves.policy.keep_keys);
         let name = self.name();
         if crashes::fail_unfinished_reminders(&mut self.state.record, &name, now) {
             tracing::warn!(actor = %name, "an actor has ended during a reminder, which will be retried after a delay");
@@ -136,10 +151,7 @@ impl Workflow<'_> {
     pub(crate) fn begin(&mut self, mut job: Job) {
         self.note_use();
         match &mut job {
-            Job::Delivery { sender, id, .. } => {
-                let state = &mut *self.state;
-                state.receipts.note(&mut state.record, (sender.clone(), *id), None);
-            }
+            Job::Delivery { sender, id, .. } => receipts::note(&mut self.state.record, (sender.clone(), *id), None),
             Job::Keyed { pending, message_hash } => {
                 pending.take().into_iter().for_each(|pending| self.begin_keyed(pending, *message_hash));
             }
@@ -168,34 +180,41 @@ impl Workflow<'_> {
         // Outcomes and reminders take turns, so that neither starves the other.
         self.state.was_outcome_last = self.has_task_outcome() && !(is_due && self.state.was_outcome_last);
         if self.state.was_outcome_last {
-            return Some(DueWork::TaskOutcome);
+            return Some(DueWork::TaskOutcome { awaits: self.awaits(self.next_outcome_type()?) });
         }
         if !is_due {
             return None;
         }
-        if reminders::next(&self.state.record).is_some_and(|due| due <= now) {
+        if reminders::first_due(&self.state.record, now).is_some() {
             // The reminder of an actor that cannot be saved may be meant to shrink its state.
-            if !self.saves.is_unsavable()
-                && let Some(key) = crashes::announce_reminder(&mut self.state.record, now)
-            {
-                self.saves.may_change();
-                self.state.new_reminders.add(key, self.saves.versions().0);
+            if !self.saves.is_unsavable() {
+                self.announce_reminders(now);
             }
-            return (!self.reminder_must_wait()).then_some(DueWork::Reminder);
+            let record = &self.state.record;
+            let awaits = self.awaits(record.reminders[reminders::first_due(record, now)?].message.type_id);
+            return (!self.reminder_must_wait()).then_some(DueWork::Reminder { awaits });
         }
         tracing::debug!(actor = %self.head.label(), "deleting an actor that has expired");
         self.delete();
         None
     }
 
-    pub(super) fn checkpoint(&self, version: u64, mut state: Vec<u8>) -> Box<Checkpoint> {
-        state.truncate(state.len() - self.state.size);
-        Box::new(Checkpoint { version, fields: state, record: self.state.record.clone() })
+    fn announce_reminders(&mut self, now: UnixMillis) {
+        let keys = crashes::announce_reminders(&mut self.state.record, now);
+        if !keys.is_empty() {
+            self.saves.may_change_workflow();
+            let (version, _) = self.saves.versions();
+            keys.into_iter().for_each(|key| self.state.new_reminders.add(key, version));
+        }
     }
 
-    /// Records the earliest reminder as handled, and returns its message. `before` is the actor's saved state at `version`.
-    pub(crate) fn begin_reminder(&mut self, version: u64, before: Option<Vec<u8>>) -> Option<Envelope> {
-        let before = before.map(|state| self.checkpoint(version, state));
+    /// Returns whether the handler for a message is `async`.
+    fn awaits(&self, message_type: u64) -> bool {
+        self.head.kind.find(message_type).is_some_and(|entry| entry.tell.awaits)
+    }
+
+    /// Records the earliest reminder as handled, and returns its message.
+    pub(crate) fn begin_reminder(&mut self, before: Option<Box<Checkpoint>>) -> Option<Envelope> {
         let (key, reminder) = reminders::take_due(&mut self.state.record, self.head.system.clock.now())?;
         self.state.new_reminders.remove(&key);
         let shape = self.state.record.shapes.get(&reminder.message.value.fingerprint).cloned().unwrap_or_default();
@@ -233,10 +252,15 @@ impl Workflow<'_> {
         reminders::fail(&mut self.state.record, key, reminder, error, self.head.system.clock.now());
     }
 
-    /// Records the next rejected delivery as returned, and builds the argument of the `returned` hook. The arguments are those of
-    /// [`Self::begin_reminder`].
-    pub(crate) fn begin_returned(&mut self, version: u64, before: Option<Vec<u8>>) -> Option<Returned> {
-        let before = before.map(|state| self.checkpoint(version, state));
+    /// Records the next rejected delivery as returned, and builds the argument of the `returned` hook.
+    pub(crate) fn begin_returned(&mut self, mut before: Option<Box<Checkpoint>>) -> Option<Returned> {
+        if let Some(before) = &mut before {
+            let record = &mut self.state.record;
+            let mut entries = WorkflowRecord::default();
+            record.swap_entries(&mut entries);
+            before.record = Some(record.clone());
+            record.swap_entries(&mut entries);
+        }
         let (version, _) = self.saves.versions();
         let state = &mut *self.state;
         let from_outbox = state.outbox.take_returned(&mut state.record, version);
@@ -307,7 +331,8 @@ impl Workflow<'_> {
         }
         self.state.apply_staged(self.head, self.saves);
         self.state.outbox.note_handler(None);
-        if !self.state.record.overflow.is_empty() {
+        self.state.write_rows(self.head, self.saves);
+        if self.state.record.overflow.has_table {
             // A flush begins after a commit.
             self.saves.workflow.set(AWAITS_COMMIT, true);
         }
@@ -316,7 +341,8 @@ impl Workflow<'_> {
         }
         self.saves.workflow.set(MANAGED | STRICT, false);
         self.schedule();
-        self.state.record.is_deleting || planted::is(Fault::TaskBeforeSave)
+        let is_buffer_full = self.state.unflushed_bytes() >= scaled(TABLE_BUFFERS_BYTES);
+        is_buffer_full || self.state.record.is_deleting || planted::is(Fault::TaskBeforeSave)
     }
 
     /// Fails the managed message whose handler or hook ends the actor. Returns a version and its state, if the error has to be saved.
@@ -338,10 +364,14 @@ impl Workflow<'_> {
 
     /// Returns the version and the state of a checkpoint, after `change` has been applied to its record.
     fn amend(&mut self, checkpoint: Checkpoint, change: impl FnOnce(&mut Self)) -> (u64, Vec<u8>) {
-        let Checkpoint { version, fields: mut state, record } = checkpoint;
-        self.state.record = record;
+        let Checkpoint { version, fields, record } = checkpoint;
+        if let Some(mut record) = record {
+            record.swap_entries(&mut self.state.record);
+            self.state.record = record;
+        }
         change(self);
-        self.state.record.append_to(&mut state);
+        let mut state = fields.to_vec();
+        self.state.append_to(self.head, self.saves, &mut state);
         (version, state)
     }
 

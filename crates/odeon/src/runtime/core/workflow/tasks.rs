@@ -4,7 +4,7 @@ use super::{
     Workflow, WorkflowSlot, WorkflowState,
     changes::{Change, stage},
     message::{self, Unreported, sent_message},
-    steps::Job,
+    steps::{Checkpoint, Job},
 };
 use crate::{
     data::message::Message,
@@ -24,7 +24,7 @@ use std::{mem, sync::Arc};
 pub(crate) fn stage_task(saves: &ActorSaves, key: &str, input: SentMessage) -> bool {
     let is_free = {
         let state = saves.workflow.lock();
-        state.is_key_taken_by_handler(key).map_or_else(|| tasks::is_key_free(&state.record, key), |is_taken| !is_taken)
+        state.staged.has_taken_key(key).map_or_else(|| tasks::is_key_free(&state.record, key), |is_taken| !is_taken)
     };
     stage(saves, Change::RunTask { key: key.into(), input });
     is_free
@@ -33,20 +33,25 @@ pub(crate) fn stage_task(saves: &ActorSaves, key: &str, input: SentMessage) -> b
 /// Prepares the tasks of a loaded record. Those that are active were interrupted by a crash of their actor or their worker.
 pub(super) fn load(head: &Head, record: &mut WorkflowRecord) {
     let now = head.system.clock.now();
-    for (key, task) in record.tasks.iter_mut().filter(|(_, task)| task.retry_at.is_none()) {
+    tasks::update_active(record, |key, task| {
         if !head.system.tasks.take_survived(task.id) && task.outcome.is_none() {
             suspects::note_crash(task, attempts_of(head, task), now);
             if task.has_failed() {
-                tracing::warn!(actor = %head.label(), task = &**key, error = task.error, "a task has failed");
+                tracing::warn!(actor = %head.label(), task = key, error = task.error, "a task has failed");
             }
         }
-    }
+    });
     tasks::load(record, now);
 }
 
 /// Returns how many attempts of a task may fail.
 fn attempts_of(head: &Head, task: &StoredTask) -> u32 {
     head.kind.find_task(task.input.type_id).map_or(u32::MAX, |kind| kind.options.attempts)
+}
+
+/// Returns the `concurrency` of each task function. The tasks of an unknown one only wait for another build.
+fn concurrency_of(head: &Head) -> impl Fn(u64) -> usize {
+    |type_id| head.kind.find_task(type_id).map_or(0, |kind| kind.options.concurrency as usize)
 }
 
 impl WorkflowSlot {
@@ -75,17 +80,8 @@ impl WorkflowSlot {
 }
 
 impl WorkflowState {
-    /// Returns whether the running handler has last used a key to run a task, or `None` if it has not used the key.
-    fn is_key_taken_by_handler(&self, key: &str) -> Option<bool> {
-        self.staged.iter().rev().find_map(|change| match change {
-            Change::RunTask { key: other, .. } if **other == *key => Some(true),
-            Change::CancelTask(other) if **other == *key => Some(false),
-            _ => None,
-        })
-    }
-
     pub(super) fn add_task(&mut self, head: &Head, key: &Arc<str>, task: StoredTask, version: u64) {
-        match self.tasks.add(&mut self.record, key.clone(), task, version) {
+        match self.tasks.add(&mut self.record, key.clone(), task, &concurrency_of(head), version) {
             Added::Skipped(skipped) => {
                 head.system.activity.skipped_run();
                 if skipped.is_power_of_two() {
@@ -122,18 +118,6 @@ impl WorkflowState {
             self.record.tasks.get(key).into_iter().for_each(|task| attempt.task.0.system.tasks.note_survived(task.id));
         }
     }
-
-    /// Takes the places for the suspected tasks that are due, and delays those that get none (WF-13).
-    fn admit_suspects(&mut self, head: &Head, now: UnixMillis) {
-        let is_due = |task: &StoredTask| task.worker_crashes > 0 && task.retry_at.is_some_and(|retry| retry <= now);
-        for (key, task) in self.record.tasks.iter_mut().filter(|(_, task)| is_due(task)) {
-            let places @ 1.. = suspects::places(task, attempts_of(head, task)) else { continue };
-            match head.system.tasks.take_places(places) {
-                Some(places) => drop(self.task_places.insert(key.clone(), places)),
-                None => suspects::wait(task, now),
-            }
-        }
-    }
 }
 
 impl Workflow<'_> {
@@ -156,7 +140,7 @@ impl Workflow<'_> {
         }
         let name = self.head.label();
         let count = self.state.record.tasks.len();
-        let size = tasks::size(&self.state.record) >> 10;
+        let size = self.state.record.tasks.bytes() >> 10;
         Err(Error::Full(format!(
             "{name} has reached its limit of unfinished tasks: {count} with {size} KiB. See `odeon inspect {name}`"
         )))
@@ -182,13 +166,27 @@ impl Workflow<'_> {
 
     pub(super) fn activate_tasks(&mut self) {
         let now = self.head.system.clock.now();
-        let state = &mut *self.state;
-        state.admit_suspects(self.head, now);
-        if tasks::next_retry(&state.record).is_some_and(|retry| retry <= now) {
-            self.saves.may_change();
-            state.tasks.activate_due(&mut state.record, now, self.saves.versions().0);
+        if self.next_task_start().is_none_or(|start| now < start) {
+            return;
+        }
+        let head = self.head;
+        let WorkflowState { tasks, record, task_places, .. } = &mut *self.state;
+        // A suspect is delayed if it gets no places (WF-13).
+        let finds_places = |key: &Arc<str>, task: &StoredTask| match suspects::places(task, attempts_of(head, task)) {
+            0 => true,
+            places => {
+                head.system.tasks.take_places(places).map(|places| task_places.insert(key.clone(), places)).is_some()
+            }
+        };
+        if tasks.activate_due(record, &concurrency_of(head), finds_places, self.saves.versions().0 + 1, now) {
+            self.saves.may_change_workflow();
             self.saves.make_save_due();
         }
+    }
+
+    /// Returns when a waiting task can become active.
+    pub(super) fn next_task_start(&self) -> Option<UnixMillis> {
+        tasks::next_start(&self.state.record, &concurrency_of(self.head)).filter(|_| self.state.has_room_for_rows())
     }
 
     fn begin_attempt(&mut self, key: Arc<str>) {
@@ -202,16 +200,17 @@ impl Workflow<'_> {
             return self.end_attempt(key, Err(AttemptError::new(ErrorKind::Unsupported, &text)), u32::MAX);
         };
         let shape = state.record.shape_of(&task.input).cloned().unwrap_or_default();
-        let attempt = Attempt::begin(self.cell, kind, key.clone(), task, shape, state.task_attempts.values());
+        let attempt = Attempt::begin(self.cell, kind, key.clone(), task, shape, &mut state.attempt_group);
         state.task_attempts.insert(key, attempt);
     }
 
     fn take_task_results(&mut self) {
-        let mut ended = Vec::new();
-        self.state.task_attempts.retain(|key, attempt| {
-            attempt.take_result().map(|result| ended.push((key.clone(), attempt.task.0.kind, result))).is_none()
-        });
-        for (key, kind, result) in ended {
+        for key in self.state.attempt_group.take_ended() {
+            // The key may belong to another attempt by now.
+            let Some(attempt) = self.state.task_attempts.get(&key) else { continue };
+            let kind = attempt.task.0.kind;
+            let Some(result) = attempt.take_result() else { continue };
+            self.state.task_attempts.remove(&key);
             if let Err(error) = &result {
                 self.head.system.activity.failed(self.head, kind.name, &error.text, false);
             }
@@ -243,10 +242,16 @@ impl Workflow<'_> {
         }
     }
 
-    /// Removes the next task that has an outcome, and returns the message for the handler. The arguments are those of
-    /// [`Self::begin_reminder`].
-    pub(crate) fn begin_task_outcome(&mut self, version: u64, before: Option<Vec<u8>>) -> Option<Envelope> {
-        let before = before.map(|state| self.checkpoint(version, state));
+    /// Returns the type id of the message for the next outcome.
+    pub(super) fn next_outcome_type(&self) -> Option<u64> {
+        self.state.tasks.next_outcome().map(|outcome| match outcome {
+            TaskOutcome::Returned(result) => result.message.type_id,
+            TaskOutcome::Failed(_) => TaskFailed::TYPE_ID,
+        })
+    }
+
+    /// Removes the next task that has an outcome, and returns the message for the handler.
+    pub(crate) fn begin_task_outcome(&mut self, before: Option<Box<Checkpoint>>) -> Option<Envelope> {
         let state = &mut *self.state;
         let ended = state.tasks.take_outcome(&mut state.record)?;
         match self.decode_outcome(&ended) {
@@ -285,7 +290,7 @@ impl Workflow<'_> {
         self.report_task_error(&key);
         // The key was free for the handler, which may have kept a new task although it has failed.
         let state = &mut *self.state;
-        if state.is_key_taken_by_handler(&key) == Some(true)
+        if state.staged.has_taken_key(&key) == Some(true)
             && state.record.tasks.get(&key).is_some_and(|task| task.id == id)
         {
             state.tasks.set_aside(&mut state.record, &key);

@@ -2,7 +2,7 @@
 //!
 //! A handler that cannot fail needs no checkpoint. If its state cannot be saved, the actor restarts from its last save (SV-9).
 
-use super::IN_TRANSACTION;
+use super::{IN_TRANSACTION, NEAR_QUOTA};
 use crate::{
     error::{Error, Result},
     runtime::{
@@ -19,7 +19,7 @@ use crate::{
 use bytes::Bytes;
 use odeon_protocol::{
     Reason,
-    limits::{OUTBOX_BYTES_MAX, OVERFLOW_CHANGES_BYTES_MAX, WORKFLOW_BYTES_MAX},
+    limits::{ENTRY_BYTES_MAX, OUTBOX_BYTES_MAX, OVERFLOW_CHANGES_BYTES_MAX, WORKFLOW_BYTES_MAX},
 };
 use std::{any::Any, marker::PhantomData, mem};
 
@@ -105,6 +105,7 @@ pub(crate) fn open(head: &Head, actor: &dyn Any, reads: bool, can_fail: bool) ->
         OnError::Keep if saves.policy.always => must_not_restart(),
         OnError::Keep => !reads && !saves.workflow.is_managed() && saves.is_too_large(),
     };
+    let is_needed = is_needed || !reads && saves.workflow.has(NEAR_QUOTA) && !saves.workflow.is_managed();
     if is_needed {
         saves.workflow.set(IN_TRANSACTION, true);
     }
@@ -243,19 +244,25 @@ fn check_staged(head: &Head, saves: &ActorSaves) -> Result {
     if !saves.workflow.is_present() || !saves.workflow.is_in_transaction() {
         return Ok(());
     }
-    let check = |part, size, limit| {
+    let check = |part, size, limit, advice| {
         if size <= limit {
             return Ok(());
         }
-        let actor = head.label();
-        let text = format!(
-            "{actor}: the {part} would have {size} bytes, but the limit is {limit}. Make fewer or smaller ones"
-        );
+        let text = format!("{}: {part} would have {size} bytes, but the limit is {limit}. {advice}", head.label());
         Err(Error::new(Reason::TooBig, text))
     };
     let workflow = saves.workflow.lock();
-    check("tasks and reminders", workflow.size_with_staged(), WORKFLOW_BYTES_MAX)?;
-    let deliveries @ OVERFLOW_CHANGES_BYTES_MAX.. = workflow.size_of_staged_deliveries() else { return Ok(()) };
-    check("deliveries of this handler", deliveries, OUTBOX_BYTES_MAX)?;
-    check("stored deliveries of this handler", workflow.stored_size_of_staged_deliveries(), OVERFLOW_CHANGES_BYTES_MAX)
+    let fewer = "Make fewer or smaller ones";
+    let spread = "Make smaller ones, or spread them over several messages";
+    let rows = workflow.staged.row_bytes();
+    check("a reminder or a task", workflow.staged.largest_entry(), ENTRY_BYTES_MAX, "Keep large data in a table")?;
+    check("the tasks and reminders of this handler", rows, OVERFLOW_CHANGES_BYTES_MAX, spread)?;
+    check("the tasks and reminders", workflow.size_with_staged(), WORKFLOW_BYTES_MAX, fewer)?;
+    let deliveries = workflow.size_of_staged_deliveries();
+    if rows + deliveries < OVERFLOW_CHANGES_BYTES_MAX {
+        return Ok(());
+    }
+    check("the deliveries of this handler", deliveries, OUTBOX_BYTES_MAX, fewer)?;
+    let stored = workflow.stored_size_of_staged_deliveries();
+    check("the stored deliveries of this handler", stored, OVERFLOW_CHANGES_BYTES_MAX - rows, fewer)
 }

@@ -3,7 +3,7 @@
 use super::{Workflow, changes::Change};
 use crate::error::Result;
 use odeon_cluster::workflow::{
-    CancellationCause, DeliveryId, RejectedDelivery, SentMessage, StoredTask, after,
+    CancellationCause, DeliveryId, RejectedDelivery, SentMessage, after,
     outbox::{InterventionError, remove_rejected},
 };
 use odeon_protocol::limits::REPORT_INTERVAL;
@@ -39,7 +39,7 @@ impl Workflow<'_> {
         if !record.rejected.is_empty() {
             return Some(CancellationCause::Rejected);
         }
-        let has_failure = record.tasks.values().any(StoredTask::has_failed);
+        let has_failure = record.tasks.index().failed > 0;
         (has_failure && !self.takes_failed_tasks()).then_some(CancellationCause::FailedTask)
     }
 
