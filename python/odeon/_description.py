@@ -69,7 +69,7 @@ ABSENT = object()
 
 def fields_of(description: Description) -> list[tuple[Label, Description]]:
     """Returns the fields of a dataclass, model, `NamedTuple` or `TypedDict`. Other types have none."""
-    record = description.parts[0] if description.kind == "converted" else description
+    record = description.parts[0] if description.kind in ("converted", "model") else description
     fields = zip(record.labels, record.parts, strict=True) if record.kind == "record" else ()
     return [(label, part) for label, part in fields if label is not FIELDS_SET and label is not NODES]
 

@@ -3,13 +3,12 @@
 import dataclasses
 import importlib
 import json as json_module
-from collections.abc import Iterator
 from functools import cached_property
 from typing import Any
 
 from . import _lazy_lists, _native
 from ._description import Description, fields_of
-from ._models import is_model
+from ._models import is_model, keys_of
 
 
 def with_pydantic_json(hint: Any, of: Description, where: str) -> Description:
@@ -56,7 +55,7 @@ class ModelJson:
             value = _checked(self._validate_eagerly, json_module.loads(text))
         else:
             value = _checked(self._adapter.validate_json, text)
-        if is_strict is not False:
+        if is_strict is not False and not self._codec.has_only_known_keys(text):
             _refuse_unknown(value, json_module.loads(text), bool(is_strict))
         return self._codec.encode(value)
 
@@ -127,18 +126,9 @@ def _with_current_names(of: Description, json: Any) -> Any:
         json = {key: _with_current_names(of.parts[1], item) for key, item in json.items()}
     elif isinstance(json, list) and of.kind in ("list", "set"):
         json = [_with_current_names(of.parts[0], item) for item in json]
-    elif of.kind in ("converted", "option", "omittable"):
+    elif of.kind in ("converted", "model", "option", "omittable"):
         json = _with_current_names(of.parts[0], json)
     return json
-
-
-def _keys_of(name: str, info: Any, config: Any) -> Iterator[str]:
-    """Yields the keys under which JSON can have a field."""
-    alias = getattr(info, "validation_alias", None)
-    if alias is None or config.get("validate_by_name") or config.get("populate_by_name"):
-        yield name
-    for choice in getattr(alias, "choices", [alias] * (alias is not None)):
-        yield choice if isinstance(choice, str) else choice.path[0]
 
 
 def _refuse_unknown(value: Any, json: Any, is_strict: bool) -> None:
@@ -163,7 +153,7 @@ def _refuse_unknown_in_object(value: Any, json: dict[str, Any], is_strict: bool)
         fields = {field.name: field for field in dataclasses.fields(cls)}
     unknown, omitted = set(json), []
     for name, info in fields.items():
-        keys = [key for key in _keys_of(name, info, config) if key in json]
+        keys = [key for key in keys_of(name, info, config) if key in json]
         unknown.difference_update(keys)
         if keys:
             _refuse_unknown(getattr(value, name, None), json[keys[0]], is_strict)

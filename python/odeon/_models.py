@@ -5,14 +5,13 @@ A copy is built without validation, because a validator may not be repeatable: i
 
 import copy
 import sys
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import MISSING, replace
 from datetime import date
-from types import SimpleNamespace
 from typing import Annotated, Any
 
 from . import _lazy_lists
-from ._description import FIELDS_SET, JSON, SIMPLE, Description, Label, Loaded, converted
+from ._description import FIELDS_SET, JSON, SIMPLE, Description, Label, Loaded
 from ._library_types import ZONED, as_string
 from ._records import Field, is_computed
 
@@ -67,70 +66,48 @@ def parts_of(model: Any) -> dict[str, object]:
     return fields | {"__pydantic_extra__": model.model_extra, "__pydantic_fields_set__": model.model_fields_set}
 
 
-def _equals(value: object, default: object) -> bool:
-    try:
-        return value is default or (type(value) is type(default) and bool(value == default))
-    except ValueError:
-        return False  # An array has no truth value.
+def keys_of(name: str, info: Any, config: Any) -> Iterator[str]:
+    """Yields the keys under which JSON can have a field."""
+    alias = getattr(info, "validation_alias", None)
+    if alias is None or config.get("validate_by_name") or config.get("populate_by_name"):
+        yield name
+    for choice in getattr(alias, "choices", [alias] * (alias is not None)):
+        yield choice if isinstance(choice, str) else choice.path[0]
 
 
-class _Model:
-    """Converts between a model and a record of its fields.
+class ModelClass:
+    """What `crates/python/src/codec/model.rs` needs to write and build the objects of a model."""
 
-    `model_dump(exclude_unset=True)` needs to know which fields were set. A field counts as set unless it equals its
-    constant default, and the hidden field `model_fields_set` has the exceptions from that rule.
-    """
+    allocate = staticmethod(object.__new__)
+    set_slot = staticmethod(object.__setattr__)
 
     def __init__(self, cls: Any, fields: Sequence[Field]) -> None:
-        self._cls, self._names = cls, frozenset(field.name for field in fields)
-        self.classes = (cls, cls.__pydantic_generic_metadata__["origin"] or cls)
-        self._defaults = [
-            (one.name, one.default) for one in fields if one.default is not MISSING and not one.is_computed
-        ]
-        self._current_names = {name: field.name for field in fields for name in (*field.former_names, field.name)}
+        self.cls = cls
+        self.origin = cls.__pydantic_generic_metadata__["origin"] or cls
+        self.defaults = [[] if field.default is MISSING or field.is_computed else [field.default] for field in fields]
+        """For each field, a list with its constant default if it has one."""
         self.has_extras = cls.model_config.get("extra") == "allow"
-        self._has_lazy_lists = _lazy_lists.may_have_any(cls.__pydantic_core_schema__)
+        self.current_names = {name: field.name for field in fields for name in (*field.former_names, field.name)}
+        keys = [keys_of(field.name, cls.__pydantic_fields__[field.name], cls.model_config) for field in fields]
+        self.json_keys = None if cls.__pydantic_root_model__ else {key: at for at, of in enumerate(keys) for key in of}
+        """The index of the field for each key of its JSON object."""
+        self.fill_lazy_lists = _lazy_lists.fill if _lazy_lists.may_have_any(cls.__pydantic_core_schema__) else None
+        self.create_private = _create_private if cls.__private_attributes__ else None
 
-    def _probably_set(self, values: dict[str, Any]) -> set[str]:
-        names = set(self._names)
-        for name, default in self._defaults:
-            if _equals(values.get(name), default):
-                names.remove(name)
-        return names
-
-    def simplify(self, model: Any) -> SimpleNamespace:
-        if type(model) not in self.classes:
-            raise TypeError(f"expected {self._cls.__name__}, but got {type(model).__name__}")
-        values, given = model.__dict__, model.__pydantic_fields_set__
-        if self._has_lazy_lists:
-            _lazy_lists.fill(values)
-        differing = (self._probably_set(values) ^ given) & self._names
-        exceptions = {name: name in given for name in sorted(differing)} if differing else {}
-        return SimpleNamespace(**values, model_extra=model.__pydantic_extra__, model_fields_set=exceptions)
-
-    def restore(self, record: SimpleNamespace) -> Any:
-        values, model, set_slot = vars(record), object.__new__(self._cls), object.__setattr__
-        extras, exceptions = values.pop("model_extra", None), values.pop("model_fields_set", {})
-        given = self._probably_set(values)
-        given.update(extras or ())
-        for name in self._names.intersection(extras) if extras else ():
-            # An earlier version has stored this field as an extra one.
-            adapter = sys.modules["pydantic"].TypeAdapter(self._cls.__pydantic_fields__[name].annotation)
+    def adopt_extras(self, values: dict[str, Any], given: set[str], extras: dict[str, Any]) -> None:
+        """Counts the extra fields as set, and moves those that an earlier version did not declare to their fields."""
+        given.update(extras)
+        for name in values.keys() & extras.keys():
+            adapter = sys.modules["pydantic"].TypeAdapter(self.cls.__pydantic_fields__[name].annotation)
             values[name] = adapter.validate_python(extras.pop(name))
-        for name, is_set in exceptions.items():
-            if name in self._current_names:
-                (given.add if is_set else given.discard)(self._current_names[name])
-        set_slot(model, "__pydantic_private__", None)
-        if self._cls.__private_attributes__:
-            # `model_post_init` creates the private attributes, but it must not change the fields a second time.
-            set_slot(model, "__dict__", {name: _shallow_copy(value) for name, value in values.items()})
-            set_slot(model, "__pydantic_fields_set__", set(given))
-            set_slot(model, "__pydantic_extra__", copy.copy(extras))
-            model.model_post_init(None)
-        set_slot(model, "__dict__", values)
-        set_slot(model, "__pydantic_fields_set__", given)
-        set_slot(model, "__pydantic_extra__", extras)
-        return model
+
+
+def _create_private(model: Any, values: dict[str, Any], given: set[str], extras: dict[str, Any] | None) -> None:
+    """`model_post_init` creates the private attributes, but it must not change the fields a second time."""
+    object.__setattr__(model, "__dict__", {name: _shallow_copy(value) for name, value in values.items()})
+    object.__setattr__(model, "__pydantic_fields_set__", set(given))
+    object.__setattr__(model, "__pydantic_extra__", copy.copy(extras))
+    model.model_post_init(None)
 
 
 def _shallow_copy(value: object) -> object:
@@ -150,11 +127,11 @@ def _with_options(cls: Any, label: Label, of: Description) -> Label:
 
 def describe(cls: Any, record_of: Callable[[Sequence[Field]], Description]) -> Description:
     fields = fields_of(cls)
-    model = _Model(cls, fields)
+    model = ModelClass(cls, fields)
     record = record_of([*fields, Field("model_extra", dict[str, Any], {})] if model.has_extras else fields)
     if fields:
         labels = [_with_options(cls, label, part) for label, part in zip(record.labels, record.parts, strict=True)]
         exceptions = Description("map", [SIMPLE[str], SIMPLE[bool]])
         record = replace(record, labels=[*labels, FIELDS_SET], parts=[*record.parts, exceptions])
     loaded = Loaded(cls, is_mutable=bool(fields) and not cls.model_config.get("frozen"))
-    return converted(record, model.classes, model.simplify, model.restore, loaded)
+    return Description("model", [record], objects=[model], loaded=loaded)

@@ -4,7 +4,7 @@ import copy
 import dataclasses
 import inspect
 import weakref
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from types import SimpleNamespace
 from typing import Any, cast
 
@@ -51,13 +51,15 @@ def defaults(cls: type[Actor]) -> dict[str, Callable[[], object]]:
     return {name: factory(value) for name, value in values.items() if not inspect.isdatadescriptor(value)}
 
 
-def blank(cls: type[Actor], system: object) -> Any:
-    """Returns an object with the defaults of its class, into which a copy of a state can be loaded."""
-    actor: Any = allocate(cls)
-    actor.ctx = CopyContext(system)
-    for name, make in defaults(cls).items():
-        setattr(actor, name, make())
-    return actor
+def blanks(cls: type[Actor], system: object) -> Iterator[Any]:
+    """Yields objects with the defaults of their class, into which copies of states can be loaded."""
+    factories = defaults(cls)
+    while True:
+        actor: Any = allocate(cls)
+        actor.ctx = CopyContext(system)
+        for name, make in factories.items():
+            setattr(actor, name, make())
+        yield actor
 
 
 class State:

@@ -17,7 +17,7 @@ from ._live import Inbox, Members, Topic
 from ._loop import wait
 from ._message import TYPES, Message
 from ._reference import Ref, optional
-from ._state import blank
+from ._state import blanks
 
 A = TypeVar("A", bound=Actor)
 M = TypeVar("M", bound=Message[Any])
@@ -183,7 +183,9 @@ class System(Access):
         """
         if (states := self._system.states(definition_of(actor).native)) is None:
             raise TypeError(f"{actor.__name__} is not durable, so it has no saved states")
-        while (key := await wait(states.next(copy := blank(actor, self)))) is not None:
+        for copy in blanks(actor, self):
+            if (key := await wait(states.next(copy))) is None:
+                return
             yield key, copy
 
     def watch(self, actor: Ref[Any]) -> Coroutine[Any, Any, Terminated]:

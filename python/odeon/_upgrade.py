@@ -52,7 +52,7 @@ def _stored_name(label: Label) -> str:
 
 def _form(of: Description) -> object:
     """Returns a value that is equal for two types if each can take the other's bytes, whatever their classes."""
-    if of.kind == "converted":
+    if of.kind in ("converted", "model"):
         return _form(of.parts[0])
     return of.kind, [*map(_stored_name, of.labels)], [*map(_form, of.parts)]
 

@@ -78,7 +78,7 @@ impl<'py> Observer<'py> for Audit<'py> {
             }
             Kind::List(_) => self.mutable::<PyList>(at, value),
             Kind::Map(_) => self.mutable::<PyDict>(at, value),
-            Kind::Choice(choices) => match choices.first().map(|choice| choice.bind(value.py()).get_type()) {
+            Kind::Choice(choices) => match choices.all.first().map(|choice| choice.bind(value.py()).get_type()) {
                 Some(class) if !value.get_type().is(&class) => self.other_class(at, value, &class),
                 _ => Ok(()),
             },
@@ -89,6 +89,7 @@ impl<'py> Observer<'py> for Audit<'py> {
                 let record = records.iter().find(|record| value.get_type().is(&record.class));
                 self.object(at, record.and_then(|record| record.loaded.as_ref()), value)
             }
+            Kind::Model(model) => self.object(at, model.loaded.as_ref(), value),
             Kind::Converted { loaded, .. } => self.object(at, loaded.as_ref(), value),
         }
     }

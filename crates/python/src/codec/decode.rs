@@ -1,7 +1,7 @@
 //! Builds a Python object from postcard.
 
 use super::{
-    exit_cause,
+    exit_cause, free_form,
     node::{Kind, Node, Record},
     restore::Restorer,
 };
@@ -14,7 +14,7 @@ use pyo3::{
     types::{PyDict, PyList, PyTuple},
 };
 use serde::Deserialize;
-use std::sync::Arc;
+use std::{fmt::Display, sync::Arc};
 
 pub(super) struct Decoder<'a, 'py> {
     pub(super) py: Python<'py>,
@@ -34,7 +34,7 @@ impl<'a, 'py> Decoder<'a, 'py> {
         }
     }
 
-    fn next<T: Deserialize<'a>>(&mut self) -> PyResult<T> {
+    pub(super) fn next<T: Deserialize<'a>>(&mut self) -> PyResult<T> {
         T::deserialize(&mut self.from).map_err(|why| PyValueError::new_err(why.to_string()))
     }
 
@@ -90,17 +90,25 @@ impl<'a, 'py> Decoder<'a, 'py> {
                 Ok(PyTuple::new(py, items)?.into_any())
             }
             Kind::Record(record) => self.record(record),
-            Kind::Choice(choices) => Ok(self.variant(choices)?.bind(py).clone()),
+            Kind::Choice(choices) => Ok(self.variant(&choices.all)?.bind(py).clone()),
             Kind::Union(records) => self.variant(records).and_then(|record| self.record(record)),
+            Kind::Model(model) => model.read(self),
+            Kind::Converted { is_json: true, restore, .. } => {
+                let text = self.next::<&str>()?;
+                free_form::read_scalar(py, text).unwrap_or_else(|| restore.bind(py).call1((text,)))
+            }
             Kind::Converted { inner, restore, .. } => restore.bind(py).call1((self.read(inner)?,)),
         }
+    }
+
+    pub(super) fn field(&mut self, name: impl Display, node: &Node) -> PyResult<Bound<'py, PyAny>> {
+        self.value(node).map_err(|why| PyValueError::new_err(format!("field `{name}`: {}", why.value(self.py))))
     }
 
     fn record(&mut self, record: &Record) -> PyResult<Bound<'py, PyAny>> {
         let object = record.blank.bind(self.py).call0()?;
         for (name, node) in &record.fields {
-            let named = |why: PyErr| PyValueError::new_err(format!("field `{name}`: {}", why.value(object.py())));
-            let value = self.value(node).map_err(named)?;
+            let value = self.field(name, node)?;
             match &record.setter {
                 Some(setter) => drop(setter.bind(self.py).call1((&object, name, value))?),
                 None => object.setattr(name, value)?,

@@ -1,6 +1,9 @@
 //! Writes a Python object as postcard, and checks that it matches its type hint.
 
-use super::node::{Kind, Node, Record};
+use super::{
+    free_form,
+    node::{Kind, Node, Record},
+};
 use crate::reference::Ref;
 use odeon::dynamic::{Plain, put};
 use pyo3::{
@@ -11,7 +14,7 @@ use pyo3::{
 use serde::Serialize;
 use std::fmt::Display;
 
-type Encoded<T = ()> = Result<T, Box<Misfit>>;
+pub(super) type Encoded<T = ()> = Result<T, Box<Misfit>>;
 
 /// A value that does not match its hint, and its path, such as `.items[2]`.
 pub(super) struct Misfit {
@@ -20,7 +23,7 @@ pub(super) struct Misfit {
 }
 
 impl Misfit {
-    fn within(mut self: Box<Self>, step: impl Display) -> Box<Self> {
+    pub(super) fn within(mut self: Box<Self>, step: impl Display) -> Box<Self> {
         self.path.insert_str(0, &step.to_string());
         self
     }
@@ -74,7 +77,7 @@ pub(super) fn shown(value: &Bound<'_, PyAny>) -> String {
     value.repr().map_or_else(|_| "the value".to_owned(), |text| text.to_string().chars().take(60).collect())
 }
 
-fn expected(what: impl Display, value: &Bound<'_, PyAny>) -> Box<Misfit> {
+pub(super) fn expected(what: impl Display, value: &Bound<'_, PyAny>) -> Box<Misfit> {
     let found = if value.is_none() { "None".to_owned() } else { name_of(&value.get_type()) };
     PyTypeError::new_err(format!("expected {what}, but got {found}")).into()
 }
@@ -138,8 +141,8 @@ impl Node {
             }
             Kind::Record(record) => record.each_field(value, |node, field| node.encode(field, out, observer))?,
             Kind::Choice(choices) => {
-                let Some(index) = choices.iter().position(|choice| value.eq(choice).unwrap_or(false)) else {
-                    let all: Vec<_> = choices.iter().map(|choice| shown(choice.bind(value.py()))).collect();
+                let Some(index) = choices.position(value) else {
+                    let all: Vec<_> = choices.all.iter().map(|choice| shown(choice.bind(value.py()))).collect();
                     return Err(
                         PyValueError::new_err(format!("{} is not one of {}", shown(value), all.join(", "))).into()
                     );
@@ -154,6 +157,8 @@ impl Node {
                 put(out, &index);
                 records[index].each_field(value, |node, field| node.encode(field, out, observer))?;
             }
+            Kind::Model(model) => model.write(value, out, observer, |_| {})?,
+            Kind::Converted { is_json: true, .. } if let Some(text) = free_form::write(value) => put_bytes(out, &text),
             Kind::Converted { inner, simplify, .. } => {
                 inner.write(&simplify.bind(value.py()).call1((value,))?, out, observer)?
             }
@@ -187,6 +192,11 @@ impl Node {
                 let mut fields = Vec::with_capacity(record.fields.len());
                 record
                     .each_field(value, |node, field| node.to_bytes(field, observer).map(|bytes| fields.push(bytes)))?;
+                Ok(fields)
+            }
+            Kind::Model(model) => {
+                let mut fields = Vec::with_capacity(model.fields.len());
+                model.write(value, &mut Vec::new(), observer, |bytes| fields.push(std::mem::take(bytes)))?;
                 Ok(fields)
             }
             Kind::Converted { inner, simplify, .. } => {

@@ -1,12 +1,16 @@
 //! Converts between Python objects and postcard.
 
 mod audit;
+mod choices;
 mod decode;
 mod encode;
 mod foreign;
 mod forms;
+mod free_form;
 mod heap;
 mod json_keys;
+mod known_keys;
+mod model;
 mod node;
 mod notes;
 mod restore;
@@ -74,6 +78,10 @@ impl Codec {
     fn read_json<'py>(&self, py: Python<'py>, json: &[u8], is_strict: Option<bool>) -> PyResult<Bound<'py, PyAny>> {
         let rule = |is_strict| if is_strict { UnknownFields::Refuse } else { UnknownFields::Ignore };
         self.decode(py, &self.ty.read_json(json, is_strict.map(rule).unwrap_or_default()).map_err(exception)?, None)
+    }
+
+    fn has_only_known_keys(&self, json: &str) -> bool {
+        known_keys::has_only_known_keys(self.node, json)
     }
 
     /// Writes Odeon's own JSON, also for a pydantic model.

@@ -1,7 +1,11 @@
 //! The Python side of a type, parsed from an `odeon._hints.Description`.
 
-use super::foreign::{PythonFactory, PythonJson};
-use super::notes::{Place, Step};
+use super::{
+    choices::Choices,
+    foreign::{PythonFactory, PythonJson},
+    model::Model,
+    notes::{Place, Step},
+};
 use crate::definition::leak_all;
 use odeon::dynamic::{Field, Plain, TextFormat, Type};
 use pyo3::{exceptions::PyValueError, prelude::*, types::PyString};
@@ -24,8 +28,9 @@ pub(super) enum Kind {
     Map(Box<(Node, Node)>),
     Tuple(Vec<Node>),
     Record(Record),
+    Model(Box<Model>),
     /// The members of an `Enum`, or the strings of a `Literal`.
-    Choice(Vec<Py<PyAny>>),
+    Choice(Choices),
     Union(Vec<Record>),
     /// A union of any types. `choose` returns the index of a value's variant.
     Untagged {
@@ -135,7 +140,11 @@ impl Node {
             ("omittable", _) => Kind::Omittable(next(nodes)?.into(), next(objects)?),
             ("bytes", _) => Kind::Bytes,
             ("set", _) => Kind::Set(next(nodes)?.into()),
-            ("choice", _) => Kind::Choice(objects.collect()),
+            ("choice", _) => Kind::Choice(Choices::new(description.py(), objects.collect())),
+            ("model", _) => {
+                let class = next(objects)?.extract(description.py())?;
+                Kind::Model(Box::new(Model { class, fields: next(nodes)?.into_record()?.fields, loaded }))
+            }
             (_, Type::Plain(plain) | Type::Restricted(plain, _)) => Kind::Plain(*plain),
             (_, Type::Reference | Type::Stream(_)) => Kind::Reference,
             (_, Type::ExitCause) => Kind::ExitCause,
@@ -174,6 +183,7 @@ impl Node {
     pub(super) fn field_name(&self, field: usize) -> Option<&Py<PyString>> {
         match &self.kind {
             Kind::Record(record) => record.fields.get(field).map(|(name, _)| name),
+            Kind::Model(model) => model.fields.get(field).map(|(name, _)| name),
             Kind::Converted { inner, .. } => inner.field_name(field),
             _ => None,
         }
@@ -214,7 +224,7 @@ fn runtime_type(kind: &str, parts: Vec<Type>, labels: Vec<Label>) -> PyResult<Ty
         is_omittable: label.is_omittable,
     };
     Ok(match kind {
-        "converted" => next(parts)?,
+        "converted" | "model" => next(parts)?,
         "duration" => Type::Duration,
         "time" => Type::Time,
         "uuid" => Type::Uuid,
