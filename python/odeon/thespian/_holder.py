@@ -52,6 +52,8 @@ class Relay:
         self.name = context.global_name or ""
         self.letters = asyncio.Queue[Pickled | None](HOLDER_LETTERS)
         """`None` asks the actor to exit."""
+        self.is_blocking = False
+        """Whether the holder waits for room in `letters`, with a message that has already left its mailbox."""
         self._actor: tuple[str, Placed] | None = None
         self._is_over = self._is_stopping = self.is_killed = False
         self._backlog = deque[Pickled]()
@@ -64,6 +66,13 @@ class Relay:
         self.has_saved = asyncio.Event()
         """It is set while the relay is suspended and its actor has exited, and at its end."""
         self.task = self._link.spawn(self._run())
+
+    async def take(self, letter: Pickled) -> None:
+        self.is_blocking = True
+        try:
+            await self.letters.put(letter)
+        finally:
+            self.is_blocking = False
 
     def hurry(self) -> None:
         if self._actor:
@@ -242,7 +251,7 @@ class Holder(Actor):
 
     async def pass_on(self, letter: Pickled) -> None:
         assert self._relay
-        await self._relay.letters.put(letter)
+        await self._relay.take(letter)
 
     async def stopping(self) -> None:
         assert self._relay

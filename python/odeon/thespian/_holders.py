@@ -176,7 +176,8 @@ class Holders:
                 else:
                     self._end_pause()
             if is_paused:
-                self._paused_messages = max(self._paused_messages, attachment.waiting())
+                waiting = attachment.waiting() + sum(relay.is_blocking for relay in self._relays)
+                self._paused_messages = max(self._paused_messages, waiting)
             await asyncio.sleep(_RENEW_SECONDS)
 
     def _end_pause(self) -> None:
