@@ -42,6 +42,10 @@ class Router(odeon.Actor, name="queues.router"):
         return self.ctx.forward(self.ctx.named(Sink, "a"), item)
 
 
+def router_has_handled(cluster):
+    return cluster.odeon("inspect", "queues.router/a")["handled"]
+
+
 def stop_the_agent(cluster):
     os.kill(cluster.hosts[1]["pid"], signal.SIGTERM)
 
@@ -60,9 +64,11 @@ def test_the_next_instance_gets_the_queue(stop, tmp_path):
         for name in ["queues.router/a", "queues.sink/a"]:
             until(lambda name=name: cluster.run("move", name, "h2").returncode == 0)
         odeon.block(sink.ask(SlowDown()))
+        # The count begins with the instance, which is new only if the router has moved.
+        before = router_has_handled(cluster)
         for number in range(1, COUNT):
             odeon.block(router.tell(Item(number)))
-        until(lambda: cluster.odeon("inspect", "queues.router/a")["handled"] == COUNT - 1)
+        until(lambda: router_has_handled(cluster) == before + COUNT - 1)
 
         stop(cluster)
         until(lambda: len(handled.read_text().split()) >= COUNT)
