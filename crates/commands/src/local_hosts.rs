@@ -21,6 +21,7 @@ use rustix::{
 };
 use std::{
     fs::File,
+    io::ErrorKind::AddrInUse,
     net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, UdpSocket},
     os::unix::net::UnixStream,
     path::{Path, PathBuf},
@@ -93,6 +94,25 @@ enum Entry<'a> {
     },
 }
 
+/// The ports that the hosts try first. With 0, they take any.
+#[derive(Clone, Copy)]
+struct Ports {
+    quic: u16,
+    http: u16,
+}
+
+impl Ports {
+    /// Avoids the ports of other local hosts on all addresses, because one of those hosts may be down and need its port again.
+    fn choose() -> Self {
+        Self { quic: unless_in_use(QUIC_PORT, UdpSocket::bind), http: unless_in_use(HTTP_PORT, TcpListener::bind) }
+    }
+}
+
+fn unless_in_use<S>(port: u16, bind: impl Fn(SocketAddr) -> std::io::Result<S>) -> u16 {
+    let is_in_use = |number| bind((address_of(number), port).into()).is_err_and(|error| error.kind() == AddrInUse);
+    if (1..=9).any(is_in_use) { 0 } else { port }
+}
+
 fn address_of(number: u8) -> IpAddr {
     Ipv4Addr::new(127, 0, 0, number).into()
 }
@@ -103,7 +123,7 @@ pub(crate) fn members_in(root: &Path) -> Vec<u8> {
 }
 
 impl LocalHost {
-    fn spawn(plan: &Plan, number: u8, root: &Path, entry: Entry<'_>) -> Result<Self, CommandFailure> {
+    fn spawn(plan: &Plan, ports: Ports, number: u8, root: &Path, entry: Entry<'_>) -> Result<Self, CommandFailure> {
         let name = format!("h{number}");
         let address = address_of(number);
         let directory = root.join(&name);
@@ -111,7 +131,7 @@ impl LocalHost {
         let log_path = directory.join("agent.log");
         let log = File::options().create(true).append(true).open(&log_path);
         let log = log.map_err(|error| cannot("write", &log_path, &error))?;
-        let http = free_tcp(address, HTTP_PORT)?;
+        let http = free_tcp(address, ports.http)?;
         let listeners = plan
             .listeners
             .iter()
@@ -121,7 +141,7 @@ impl LocalHost {
         let executable = std::env::current_exe().map_err(CommandFailure::failed)?;
         let mut command = Command::new(executable);
         command.arg("agent").arg("--stop-on-eof").args(["--name", &name]);
-        let quic = if let Entry::Rejoin { own, .. } = entry { own } else { free_udp(address)? };
+        let quic = if let Entry::Rejoin { own, .. } = entry { own } else { free_udp(address, ports.quic)? };
         command.arg("--listen").arg(quic.to_string()).arg("--http").arg(http.to_string());
         command.arg("--data").arg(&directory).arg("--worker-host").arg(address.to_string());
         let of_this = |of: &&(u8, String)| of.0 == number;
@@ -288,20 +308,22 @@ impl LocalHosts {
             let _ = std::fs::remove_file(root.join(format!("h{number}/agent.log")));
         }
         let logs = plan.shows_logs.then(|| Logs::new(plan.hides_routine_logs));
+        let ports = Ports::choose();
         let start_together = async |entries: &[(u8, Entry<'_>)]| {
             let mut hosts = Vec::new();
             for (number, entry) in entries {
-                let host = LocalHost::spawn(plan, *number, root, *entry)?;
+                let host = LocalHost::spawn(plan, ports, *number, root, *entry)?;
                 logs.iter().for_each(|logs| logs.follow(&host.name, host.log()));
                 hosts.push((*number, host));
             }
             for ((number, entry), (_, host)) in entries.iter().zip(&mut hosts) {
-                host.first_ready(|| LocalHost::spawn(plan, *number, root, *entry)).await?;
+                host.first_ready(|| LocalHost::spawn(plan, ports, *number, root, *entry)).await?;
             }
             Ok::<_, CommandFailure>(hosts)
         };
         let members = members_in(root);
-        let addresses = members.iter().map(|number| free_udp(address_of(*number))).collect::<Result<Vec<_>, _>>()?;
+        let addresses = members.iter().map(|number| free_udp(address_of(*number), ports.quic));
+        let addresses = addresses.collect::<Result<Vec<_>, _>>()?;
         let rejoin = |(number, own): (&u8, &SocketAddr)| (*number, Entry::Rejoin { own: *own, all: &addresses });
         let mut hosts = match members.is_empty() {
             true => start_together(&[(1, Entry::Bootstrap)]).await?,
@@ -341,8 +363,8 @@ fn free_tcp(address: IpAddr, wanted: u16) -> Result<SocketAddr, CommandFailure> 
         .map_err(|error| no_port(address, &error))
 }
 
-fn free_udp(address: IpAddr) -> Result<SocketAddr, CommandFailure> {
-    UdpSocket::bind((address, QUIC_PORT))
+fn free_udp(address: IpAddr, wanted: u16) -> Result<SocketAddr, CommandFailure> {
+    UdpSocket::bind((address, wanted))
         .or_else(|_| UdpSocket::bind((address, 0)))
         .and_then(|socket| socket.local_addr())
         .map_err(|error| no_port(address, &error))
@@ -377,4 +399,16 @@ pub(crate) fn dev_runs() -> bool {
 /// Returns the socket on which `odeon dev` accepts requests to kill or restart a host.
 pub(crate) fn dev_socket() -> PathBuf {
     dev_directory().join("control.sock")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_port_is_avoided_while_any_local_host_has_it() {
+        let of_h2 = UdpSocket::bind((address_of(2), 0)).unwrap();
+        assert_eq!(unless_in_use(of_h2.local_addr().unwrap().port(), UdpSocket::bind), 0);
+        assert_eq!(unless_in_use(QUIC_PORT, |_| Ok(())), QUIC_PORT);
+    }
 }
