@@ -64,7 +64,8 @@ pub(crate) fn backlog_survives_an_export(agent_args: &[&str]) {
     assert_eq!(agent.json(&["state", "check"])["tables"], 1);
     says(&deploy(agent, "whole"), true, "is running");
     assert_exact(agent, 2000);
-    assert_eq!(agent.json(&["state", "check"])["tables"], 0);
+    // The receipts of the last answers are rows too, until their senders have released them.
+    wait_for("the table to be dropped", || (agent.json(&["state", "check"])["tables"] == 0).then_some(()));
 }
 
 #[test]
