@@ -172,7 +172,7 @@ pub(crate) enum TaskCommand {
         /// The task's key.
         key: String,
     },
-    /// End a task, and send `TaskFailed` to its actor. A task that has already failed is removed.
+    /// End a task, and send `TaskFailed` to its actor. A failed task whose `TaskFailed` cannot be handled is removed.
     Cancel {
         /// The actor's global name.
         name: String,

@@ -333,11 +333,17 @@ impl Workflow<'_> {
         let is_withdrawn = self.state.task_attempts.get(key).is_some_and(Attempt::withdraw);
         let mut task = self.state.remove_task(key).ok_or_else(|| self.unknown_task(key))?;
         let has_failed = task.has_failed();
-        let is_unhandled = has_failed && task.retry_at.is_some() || !self.takes_failed_tasks();
+        // A failure that only waits for its turn stays, so that a repeated request does not take it from its handler.
+        let is_postponed = task.retry_at.is_some() && (task.delays > 0 || task.crashes > 0);
+        let is_unhandled = has_failed && is_postponed || !self.takes_failed_tasks();
         if !has_failed {
+            let error = "an operator has cancelled the task".to_owned();
             task.may_have_run |= task.retry_at.is_none() && !is_withdrawn;
-            task.outcome = Some(TaskOutcome::Failed("an operator has cancelled the task".to_owned()));
+            task.error = Some(error.clone());
+            task.outcome = Some(TaskOutcome::Failed(error));
         }
+        task.delays = 0;
+        task.crashes = 0;
         if !is_unhandled {
             self.state
                 .record
