@@ -112,6 +112,8 @@ pub enum PeerRequest {
         number: u64,
         /// The name after which the page begins, or `None` for the first page.
         after: Option<Arc<str>>,
+        /// The name before which all pages end, if there is one.
+        before: Option<Arc<str>>,
         /// Whether to leave out the states themselves.
         is_list: bool,
     },

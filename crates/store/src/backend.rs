@@ -82,24 +82,25 @@ impl StateBackend {
         }
     }
 
-    /// Returns some states after a name, and the name after which the next page begins. `whole` includes their bytes.
+    /// Returns some states between two names, and the name after which the next page begins. `whole` includes their bytes.
     pub(crate) async fn page(
         &self,
         after: Option<Arc<str>>,
+        before: Option<Arc<str>>,
         whole: bool,
     ) -> Result<(Vec<ListedState>, Option<Arc<str>>), StoreError> {
         match self {
             Self::Replicas(convention) => {
                 let began = Instant::now();
                 loop {
-                    match page_of_replicas(convention, after.clone(), whole).await {
+                    match page_of_replicas(convention, after.clone(), before.clone(), whole).await {
                         Err(_) if began.elapsed() < LIST_WAIT => sleep(LIST_RETRY_DELAY).await,
                         page => return page,
                     }
                 }
             }
             Self::Postgres(database) => {
-                let states = database.page(after.as_deref().unwrap_or_default(), whole).await?;
+                let states = database.page(after.as_deref().unwrap_or_default(), before.as_deref(), whole).await?;
                 let next = states.last().map(|last| last.save.name.clone());
                 Ok((states, next))
             }
@@ -134,9 +135,11 @@ impl StateBackend {
 async fn page_of_replicas(
     convention: &ConventionHandle,
     after: Option<Arc<str>>,
+    before: Option<Arc<str>>,
     whole: bool,
 ) -> Result<(Vec<ListedState>, Option<Arc<str>>), StoreError> {
-    let request = |number| PeerRequest::StatePage { number, after: after.clone(), is_list: !whole };
+    let request =
+        |number| PeerRequest::StatePage { number, after: after.clone(), before: before.clone(), is_list: !whole };
     let page = |reply| if let PeerReply::StatePage(page) = reply { page } else { None };
     Ok(merged(ask_quorum::<StatePage>(convention, request, page).await?))
 }

@@ -41,12 +41,17 @@ impl Workflows {
         let prefix = format!("{type_name}/");
         // The first page starts just before the prefix, which is itself the name of the empty key.
         let after = after.unwrap_or_else(|| format!("{type_name}.~"));
+        // In the order of bytes, `0` follows `/`.
+        let before = Arc::<str>::from(format!("{type_name}0"));
         let (stored, mut end) = match self.states.is_unused() {
             true => (Vec::new(), None),
-            false => self.states.page_with_placeholders(Some(after.as_str().into()), false).await?,
+            false => {
+                self.states.page_with_placeholders(Some(after.as_str().into()), Some(before.clone()), false).await?
+            }
         };
         let recorded: Vec<Arc<str>> = self.convention.directory(|directory| {
-            directory.names_after(Some(&after)).take(KEYS_PAGE_ENTRIES).map(|record| record.name.clone()).collect()
+            let names = directory.names_after(Some(&after)).map(|record| record.name.clone());
+            names.take_while(|name| *name < before).take(KEYS_PAGE_ENTRIES).collect()
         });
         // The page ends where the first of its two sources may have more.
         end = end.into_iter().chain(recorded.get(KEYS_PAGE_ENTRIES - 1).cloned()).min();
@@ -59,10 +64,7 @@ impl Workflows {
         }
         let known = names.iter().filter(|name| end.as_ref().is_none_or(|end| *name <= end));
         let items = known.filter_map(|name| name.strip_prefix(&prefix)).map(str::to_owned).collect();
-        Ok(Page {
-            next: end.filter(|end| **end < *prefix || end.starts_with(&prefix)).map(|end| end.to_string()),
-            ..Page::whole(items)
-        })
+        Ok(Page { next: end.map(|end| end.to_string()), ..Page::whole(items) })
     }
 
     pub(crate) async fn reminders(

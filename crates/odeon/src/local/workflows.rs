@@ -86,8 +86,8 @@ impl LocalSystem {
     pub(super) fn page_of_keys(&self, type_name: &str, after: Option<&str>) -> Page<String> {
         let prefix = format!("{type_name}/");
         let start = after.map_or(Bound::Included(&*prefix), Bound::Excluded);
-        let mut names = self.states.names_from(start, KEYS_PAGE_ENTRIES);
-        names.extend(self.names.names_from(start, KEYS_PAGE_ENTRIES));
+        let mut names = self.states.names_from(start, &prefix, KEYS_PAGE_ENTRIES);
+        names.extend(self.names.names_from(start, &prefix, KEYS_PAGE_ENTRIES));
         names.sort_unstable();
         names.dedup();
         let of_type = names.iter().take(KEYS_PAGE_ENTRIES).map_while(|name| name.strip_prefix(&prefix));

@@ -212,9 +212,17 @@ impl Snapshot {
 
     /// Returns the next records, including tombstones and promises. A list leaves the states out.
     pub(crate) fn page(&self, after: Option<&str>, is_list: bool) -> Outcome<StatePage> {
+        self.page_before(after, None, is_list)
+    }
+
+    /// Does the same as [`Self::page`], but ends before a name.
+    pub(crate) fn page_before(&self, after: Option<&str>, before: Option<&str>, is_list: bool) -> Outcome<StatePage> {
         let mut page = Vec::new();
         let mut bytes = 0;
         self.scan(after, |name, head| {
+            if before.is_some_and(|before| **name >= *before) {
+                return Ok(ControlFlow::Break(()));
+            }
             let state = if is_list { None } else { self.state(name, head)? };
             bytes += RECORD_BYTES + name.len() + state.as_ref().map_or(0, |state| state.0.len());
             page.push((name.clone(), record_of(name, head, state)));

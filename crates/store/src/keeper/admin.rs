@@ -58,7 +58,7 @@ impl StateKeeper {
 
     /// Returns a page of the states. `whole` includes their bytes, their names' declarations and the placeholders.
     pub async fn list(&self, after: Option<String>, whole: bool) -> Result<StoredStates, Refusal> {
-        let (mut states, next) = self.page_with_placeholders(after.map(Into::into), whole).await?;
+        let (mut states, next) = self.page_with_placeholders(after.map(Into::into), None, whole).await?;
         states.retain(|listed| whole || !listed.is_placeholder);
         let entry = |ListedState { save, bytes, .. }: &ListedState| {
             let declaration = |directory: &Directory| Some(hex(&encode(&directory.name(&save.name)?.declaration)));
@@ -81,19 +81,20 @@ impl StateKeeper {
         after: Option<Arc<str>>,
         whole: bool,
     ) -> Result<(Vec<ListedState>, Option<Arc<str>>), Refusal> {
-        let (mut states, next) = self.page_with_placeholders(after, whole).await?;
+        let (mut states, next) = self.page_with_placeholders(after, None, whole).await?;
         states.retain(|listed| !listed.is_placeholder);
         Ok((states, next))
     }
 
-    /// Does the same as [`Self::page`], but also returns the placeholders.
+    /// Does the same as [`Self::page`], but also returns the placeholders, and ends `before` a name.
     pub async fn page_with_placeholders(
         &self,
         after: Option<Arc<str>>,
+        before: Option<Arc<str>>,
         whole: bool,
     ) -> Result<(Vec<ListedState>, Option<Arc<str>>), Refusal> {
         self.check_backend()?;
-        Ok(self.backend.page(after.max(Some(PageName::END.into())), whole).await?)
+        Ok(self.backend.page(after.max(Some(PageName::END.into())), before, whole).await?)
     }
 
     /// Returns the entries of the due index that follow `after` and are due at `until`.

@@ -52,7 +52,7 @@ impl Sweeper {
         let mut orphans = BTreeSet::new();
         while self.is_in_charge() {
             self.0.check_backend()?;
-            let (listed, next) = self.0.backend.page(after, false).await?;
+            let (listed, next) = self.0.backend.page(after, None, false).await?;
             let names = Vec::from_iter(listed.into_iter().map(|listed| listed.save.name));
             let tables = Vec::from_iter(names.chunk_by(|one, next| table_of(one) == table_of(next)));
             after = next;

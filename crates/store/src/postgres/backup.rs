@@ -80,7 +80,7 @@ impl PostgresSnapshot {
 
     async fn read(&mut self) -> Outcome<Vec<StateSave>> {
         let session = take(&mut self.session)?;
-        let page = tables::page(&session, &self.after, true).await?;
+        let page = tables::page(&session, &self.after, None, true).await?;
         match page.last() {
             Some(last) => (self.after, self.session) = (last.save.name.clone(), Some(session)),
             None => {

@@ -87,12 +87,17 @@ impl PostgresStore {
         self.explain(turn.finish(outcome))
     }
 
-    /// Lists the next states after a name. It includes their bytes if `whole` is set.
-    pub(crate) async fn page(&self, after: &str, whole: bool) -> Result<Vec<ListedState>, StoreError> {
+    /// Lists the next states between two names. It includes their bytes if `whole` is set.
+    pub(crate) async fn page(
+        &self,
+        after: &str,
+        before: Option<&str>,
+        whole: bool,
+    ) -> Result<Vec<ListedState>, StoreError> {
         let mut turn = self.explain(self.database.turn().await)?;
         let outcome = async {
             self.database.begin(&mut turn.session, Isolation::ReadCommitted).await?;
-            try_join!(biased; tables::page(&turn.session, after, whole), turn.session.end())
+            try_join!(biased; tables::page(&turn.session, after, before, whole), turn.session.end())
         };
         let outcome = outcome.await.map(|(page, ())| page);
         self.explain(turn.finish(outcome))

@@ -68,7 +68,8 @@ pub(super) const SAVE_WITHOUT_DUE: &str = save!("", "", "", unless_purged!());
 const PAGE: &str = "
     SELECT name, epoch, number, type, saved, CASE WHEN $2 THEN state END, bytes, substring(state FOR $4) FROM (
         SELECT *, sum(bytes) OVER (ORDER BY name) - bytes AS before FROM (
-            SELECT *, length(state)::bigint AS bytes FROM odeon_states WHERE name > $1 AND state IS NOT NULL ORDER BY name LIMIT 2000
+            SELECT *, length(state)::bigint AS bytes FROM odeon_states
+            WHERE name > $1 AND ($5 IS NULL OR name < $5) AND state IS NOT NULL ORDER BY name LIMIT 2000
         ) AS next
     ) AS summed WHERE NOT $2 OR before < $3 ORDER BY name";
 
@@ -171,12 +172,26 @@ impl<'a> SaveColumns<'a> {
     }
 }
 
-/// Lists the next states after a name, in the current transaction. It includes their bytes if `whole` is set.
-pub(super) async fn page(session: &Session, after: &str, whole: bool) -> Outcome<Vec<ListedState>> {
+/// Lists the next states between two names, in the current transaction. It includes their bytes if `whole` is set.
+pub(super) async fn page(
+    session: &Session,
+    after: &str,
+    before: Option<&str>,
+    whole: bool,
+) -> Outcome<Vec<ListedState>> {
     let most = STATE_PAGE_BYTES as i64;
     let prefix = PLACEHOLDER_PREFIX_BYTES as i32;
     let rows = session
-        .query(PAGE, &[(&after, Type::TEXT), (&whole, Type::BOOL), (&most, Type::INT8), (&prefix, Type::INT4)])
+        .query(
+            PAGE,
+            &[
+                (&after, Type::TEXT),
+                (&whole, Type::BOOL),
+                (&most, Type::INT8),
+                (&prefix, Type::INT4),
+                (&before, Type::TEXT),
+            ],
+        )
         .await?;
     let listed = |row: &Row| {
         Ok(ListedState { save: save_of(row)?, bytes: number(row, 6)?, is_placeholder: is_placeholder(row.try_get(7)?) })

@@ -213,12 +213,18 @@ impl LocalReplica {
     }
 
     /// Returns a page of the records. Only a complete replica returns them with their states.
-    pub(super) fn page(&mut self, number: u64, after: Option<&str>, is_list: bool) -> Result<StatePage, ReplicaError> {
+    pub(super) fn page(
+        &mut self,
+        number: u64,
+        after: Option<&str>,
+        before: Option<&str>,
+        is_list: bool,
+    ) -> Result<StatePage, ReplicaError> {
         let (mark, _) = self.prepare()?;
         if !is_list && (number != self.view.copies.number || !mark.counts(&self.view, self.me)) {
             return Err(ReplicaError::Incomplete);
         }
-        self.with_engine(|engine| engine.snapshot().page(after, is_list))
+        self.with_engine(|engine| engine.snapshot().page_before(after, before, is_list))
     }
 
     /// Reads the committed records.

@@ -75,7 +75,7 @@ async fn next_differences(
     let start = after.clone();
     let ranges = replica.writer.run(move |local| local.read(|states| states.range_digests(start.as_deref()))).await?;
     let request = match ranges.is_empty() {
-        true => PeerRequest::StatePage { number, after, is_list: true },
+        true => PeerRequest::StatePage { number, after, before: None, is_list: true },
         false => PeerRequest::Replica(ReplicaRequest::Differences { after, ranges }),
     };
     match call(replica, source, request).await? {

@@ -88,8 +88,11 @@ impl Replica {
     pub(super) async fn serve(&self, request: PeerRequest) -> PeerReply {
         match request {
             PeerRequest::States { number, requests } => PeerReply::States(self.answer(number, requests).await),
-            PeerRequest::StatePage { number, after, is_list } if self.is_member() => {
-                let page = self.writer.run(move |local| local.page(number, after.as_deref(), is_list)).await;
+            PeerRequest::StatePage { number, after, before, is_list } if self.is_member() => {
+                let page = self
+                    .writer
+                    .run(move |local| local.page(number, after.as_deref(), before.as_deref(), is_list))
+                    .await;
                 PeerReply::StatePage(page.ok())
             }
             PeerRequest::Replica(request) => match self.serve_own(request).await {

@@ -354,10 +354,13 @@ impl LocalStates {
         self.0.lock().index.has_placeholder(name)
     }
 
-    /// Returns at least the first `most` stored names from `start` on. They are not sorted, and may repeat.
-    pub(super) fn names_from(&self, start: Bound<&str>, most: usize) -> Vec<Arc<str>> {
+    /// Returns at least the first `most` stored names with a prefix from `start` on. They are not sorted, and may repeat.
+    pub(super) fn names_from(&self, start: Bound<&str>, prefix: &str, most: usize) -> Vec<Arc<str>> {
         let store = self.0.lock();
-        store.index.names_from(start).take(most).chain(store.creations.names_from(start).take(most)).cloned().collect()
+        let has_prefix = |name: &&Arc<str>| name.starts_with(prefix);
+        let saved = store.index.names_from(start).take_while(has_prefix).take(most);
+        let created = store.creations.names_from(start).take_while(has_prefix).take(most);
+        saved.chain(created).cloned().collect()
     }
 
     /// Returns when the next actor has to be woken.

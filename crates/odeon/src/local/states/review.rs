@@ -88,7 +88,7 @@ impl LocalStates {
     pub(in crate::local) fn warn_of_missing_types(&self, kinds: &[&'static ActorType]) {
         let is_missing =
             |name: &&Arc<str>| name.contains('/') && kinds.iter().all(|kind| !self.has_type(name, kind.name));
-        if let Some(name) = self.names_from(Bound::Unbounded, usize::MAX).iter().find(is_missing) {
+        if let Some(name) = self.names_from(Bound::Unbounded, "", usize::MAX).iter().find(is_missing) {
             tracing::warn!(
                 "this program lacks the type of the stored actor {name}. If the type was renamed, declare its former name with `was`"
             );
@@ -113,7 +113,7 @@ impl LocalStates {
     }
 
     fn names_by_type(&self, type_name: &str) -> ReviewedNames {
-        let mut names = self.names_from(Bound::Unbounded, usize::MAX);
+        let mut names = self.names_from(Bound::Unbounded, "", usize::MAX);
         names.sort_unstable();
         names.dedup();
         names.into_iter().partition(|name| self.has_type(name, type_name))
