@@ -45,6 +45,11 @@ pub(crate) fn backlog_survives_an_export(agent_args: &[&str]) {
     says(&deploy(agent, "alone"), true, "is running");
     begin(agent, 2000, 4, 1000);
     assert_eq!(agent.json(&["inspect", SURVEY])["workflow"]["delivery_count"], 2001);
+    wait_for("the list to account for all", || {
+        let listed = agent.odeon(&["--json", "deliveries"]);
+        let rows: Vec<Value> = serde_json::from_str(&listed.out).expect("JSON");
+        listed.err.contains(&format!("not showing {} more", 2001 - rows.len())).then_some(())
+    });
     // Only the last delivery has this message.
     says(&deploy(agent, "renamed"), false, "the message probe.Thanks");
     agent.json(&["state", "export", text(&file)]);

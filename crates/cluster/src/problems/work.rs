@@ -1,7 +1,9 @@
 //! Finds the accepted work in a saved state that does not finish.
 
 use super::{many, quoted};
-use crate::workflow::{CancellationCause, Delivery, StoredTask, UnixMillis, WorkflowRecord, after, size_of_fields};
+use crate::workflow::{
+    CancellationCause, Delivery, StoredTask, UnixMillis, WorkflowRecord, after, outbox, size_of_fields,
+};
 use odeon_protocol::{
     api::{Problem, ProblemKind},
     limits::{STATE_BYTES_LARGE, STATE_BYTES_MAX, WORK_STUCK},
@@ -89,11 +91,19 @@ fn reminder(name: &str, record: &WorkflowRecord, wake_error: Option<&str>) -> Op
         .error
         .as_ref()
         .map(|error| format!("it has failed {}: {error}", many(reminder.failures as usize, "time")));
-    let why = wake_error.or(failed.as_deref()).unwrap_or("its handler has not finished, or the actor is busy");
+    let (why, remedy) = match wake_error.or(failed.as_deref()) {
+        None if outbox::is_overfull(record) => (
+            "it waits for room in the actor's outbox",
+            "It fires once the actor's deliveries have drained. See `odeon deliveries --stuck`".to_owned(),
+        ),
+        why => (
+            why.unwrap_or("its handler has not finished, or the actor is busy"),
+            remedy(name, "reminders cancel", key, wake_error.is_none()),
+        ),
+    };
     let failing = record.reminders.iter().filter(|(other, of)| *other != key && of.failures > 0);
     let others = and_more(failing.count().saturating_add(record.overflow.failing_reminders));
     let cause = format!("the reminder {key:?} of {name} is overdue{others}: {why}");
-    let remedy = remedy(name, "reminders cancel", key, wake_error.is_none());
     Some(Problem::new(ProblemKind::StuckReminder, name, cause, remedy).since(reminder.due))
 }
 
@@ -195,6 +205,18 @@ mod tests {
         assert_eq!((delivery.since, &*delivery.cause), (1000, "the delivery of Pay from t/a to t/b is stuck: full"));
         assert!(delivery.remedy.ends_with("return t/a 2-3`") && reminder.remedy.ends_with(r"t/a 'it'\''s'`"));
         assert!(found(Some("no host"), 2000).iter().all(|problem| problem.cause.ends_with("cannot run: no host")));
+    }
+
+    #[test]
+    fn cancelling_is_not_advised_for_a_reminder_that_waits_for_the_outbox() {
+        let value = StoredValue { fingerprint: 1, bytes: vec![0].into() };
+        let mut record = WorkflowRecord::default();
+        reminders::set(&mut record, "k".into(), StoredMessage { name: "Tick".into(), type_id: 1, value }, 1, 0, false);
+        let advises_cancelling = |backlog| {
+            record.overflow.deliveries = backlog;
+            reminder("t/a", &record, None).unwrap().remedy.contains("reminders cancel")
+        };
+        assert_eq!([1023, 1024].map(advises_cancelling), [true, false]);
     }
 
     #[test]

@@ -11,7 +11,7 @@ use odeon_protocol::{
     api::{DeliveryRow, request},
     workflow::Intervention,
 };
-use std::{cmp::Reverse, num::NonZeroUsize};
+use std::{cmp::Reverse, collections::BTreeMap, num::NonZeroUsize};
 
 pub(crate) async fn run(client: &AgentClient, args: DeliveriesArgs, as_json: bool) -> CommandOutcome {
     let (sender, intervention, done) = match args.command {
@@ -42,6 +42,10 @@ async fn list(client: &AgentClient, stuck: bool, limit: Option<NonZeroUsize>, as
     let page = |after| client.call(request::Deliveries { stuck, after });
     let id = |row: &DeliveryRow| (row.sender.clone(), row.id.len(), row.id.clone());
     let rows = fetch_rows(page, id, |row| Reverse(row.age_ms), limit).await?;
+    let backlogs = BTreeMap::from_iter(rows.iter().map(|row| (&row.sender, row.backlog)));
+    if let count @ 1.. = backlogs.into_values().sum::<usize>() {
+        output::note(format!("not showing {count} more that wait behind these, in the backlogs of their senders"));
+    }
     if as_json {
         output::json(&rows);
     } else if rows.is_empty() {

@@ -62,6 +62,8 @@ pub struct DeliveryRow {
     pub error: Option<String>,
     /// Whether it was rejected, and waits for an operator. Its age then counts from the rejection.
     pub rejected: bool,
+    /// How many further deliveries wait in its sender's backlog. They are not listed.
+    pub backlog: usize,
 }
 
 /// The workflow of one actor.
@@ -128,6 +130,7 @@ impl DeliveryRow {
             failures: 1,
             error: Some(rejected.rejection.text.clone()),
             rejected: true,
+            backlog: record.overflow.deliveries,
         });
         rejected.chain(record.outbox.iter().filter_map(move |(id, delivery)| {
             Some(Self {
@@ -140,6 +143,7 @@ impl DeliveryRow {
                 failures: delivery.failures,
                 error: delivery.error.clone(),
                 rejected: false,
+                backlog: record.overflow.deliveries,
             })
         }))
     }

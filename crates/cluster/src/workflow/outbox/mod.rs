@@ -12,7 +12,7 @@ mod suspects;
 
 pub(super) use backlog::Backlog;
 pub use operator::{InterventionError, RecallStatus, remove_rejected, returned_by_operator};
-pub use pressure::{Pressure, size_of_entry};
+pub use pressure::{Pressure, is_overfull, size_of_entry};
 pub use returns::{ReturnedDelivery, fail_returned_hook, take_rejected};
 
 use super::{

@@ -1,7 +1,7 @@
 //! Decides which messages an actor takes while its outbox is filling up (WF-7).
 
 use super::{Outbox, size_of_delivery, size_of_message};
-use crate::workflow::{Delivery, StoredMessage};
+use crate::workflow::{Delivery, StoredMessage, WorkflowRecord};
 use odeon_protocol::{
     limits::{DELIVERIES_IN_FLIGHT_MAX, OUTBOX_BYTES, OUTBOX_DELIVERIES, OUTBOX_DELIVERIES_MAX},
     planted::{self, Fault, scaled},
@@ -51,6 +51,14 @@ pub enum Pressure {
     /// It is twice as large as that. Reminders wait too, and so do the deliveries of senders that are less full,
     /// if their handlers would enlarge the outbox.
     Overfull,
+}
+
+/// Returns whether the outbox of a saved record is [overfull](Pressure::Overfull). It cannot tell the size of the backlog's messages.
+#[must_use]
+pub fn is_overfull(record: &WorkflowRecord) -> bool {
+    let bytes: usize = record.outbox.values().map(size_of_delivery).sum();
+    let fill = (record.outbox.len() + record.overflow.deliveries).max(bytes / UNIT_BYTES);
+    fill >= 2 * scaled(OUTBOX_DELIVERIES)
 }
 
 impl Outbox {
