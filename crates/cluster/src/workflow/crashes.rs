@@ -15,7 +15,7 @@ const LATE_AFTER: Duration = Duration::from_secs(6);
 /// Even half of it lets a worker run for long enough that its agent resets the backoff of its restarts.
 const DELAY: Duration = Duration::from_secs(5);
 /// This many late reminders share one note. After a crash, each of them needs a save of its own.
-const ANNOUNCED_MAX: usize = 128;
+const ANNOUNCED_MAX: usize = 512;
 /// The `retry_at` of a reminder whose attempt has begun. As a time it is in the past, so the reminder stays due.
 const ATTEMPT_BEGUN: UnixMillis = 1;
 
@@ -97,19 +97,19 @@ mod tests {
     #[test]
     fn a_backlog_shares_its_notes_until_a_crash_and_then_only_the_cause_backs_off() {
         let mut record = WorkflowRecord::default();
-        (0..300).for_each(|due| reminders::set(&mut record, due.to_string().into(), message(1), due, 0, false));
-        let now = after(300, LATE_AFTER);
+        (0..1100).for_each(|due| reminders::set(&mut record, due.to_string().into(), message(1), due, 0, false));
+        let now = after(1100, LATE_AFTER);
         let mut notes = Vec::new();
         while reminders::first_due(&record, now).is_some() {
             notes.extend(Some(announce_reminders(&mut record, now).len()).filter(|count| *count > 0));
-            if reminders::first_due(&record, now).is_some_and(|key| &**key == "253") {
+            if reminders::first_due(&record, now).is_some_and(|key| &**key == "1021") {
                 fail_unfinished_reminders(&mut record, "t/a", now);
             } else {
                 reminders::take_due(&mut record, now);
             }
         }
-        assert_eq!(notes, [128, 128, 1, 1, 1, 44]);
-        assert_eq!((record.reminders.len(), record.reminders["253"].failures), (1, 2));
+        assert_eq!(notes, [512, 512, 1, 1, 1, 76]);
+        assert_eq!((record.reminders.len(), record.reminders["1021"].failures), (1, 2));
     }
 
     #[test]
