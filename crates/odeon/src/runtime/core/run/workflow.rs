@@ -7,7 +7,7 @@ use crate::{
     runtime::core::{
         envelope::{Envelope, MessageTable},
         saves::{ActorSaves, SAVE_DUE, WAITS_FOR_SAVES},
-        workflow::{self, Builtin, Checkpoint, DueWork, Request, Workflow},
+        workflow::{self, Builtin, Checkpoint, DueWork, Request, Workflow, spellings},
     },
 };
 use odeon_cluster::workflow::WorkflowRequest;
@@ -90,8 +90,13 @@ impl RunningCell<'_> {
             Ok(next) => next?,
             Err(turn) => return Some(NextStep::Stop(turn)),
         };
-        let Builtin(WorkflowRequest::Keyed { key, message }) = next.get()? else { return None };
-        if Workflow::open(self.task, saves).has_looked_up(key, message) {
+        let keys_of = |envelope: &Envelope| match envelope.get()? {
+            Builtin(WorkflowRequest::Keyed { key, message }) => Some(spellings(key, message)),
+            Builtin(_) => None,
+        };
+        let keys = keys_of(next)?;
+        let later = self.body().batch.iter().skip(1).filter_map(|entry| keys_of(entry.envelope()?));
+        if Workflow::open(self.task, saves).has_looked_up(keys, later) {
             return None;
         }
         let deadline = self.body().batch.iter_mut().next().and_then(deadline_of);

@@ -49,6 +49,7 @@ pub(crate) use deletion::{erase, free_name_at_end};
 pub(crate) use message::{Builtin, BuiltinReply, sent_message, written_as};
 pub(crate) use requests::{Request, answer_needless_wake, take_without_state};
 pub(crate) use steps::{Checkpoint, DueWork};
+pub(crate) use stored_keys::spellings;
 pub(crate) use tasks::stage_task;
 pub use transaction::Transaction;
 

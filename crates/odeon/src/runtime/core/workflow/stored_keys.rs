@@ -26,10 +26,13 @@ use std::{
 /// The delay after a sweep has failed.
 const SWEEP_RETRY: Duration = Duration::from_secs(60);
 
-/// The keys under which an ask may have been stored.
-type Spellings = Vec<Arc<str>>;
+/// When a key's page is not cached, those of this many later asks are read with it.
+const KEYS_AHEAD: usize = 64;
 
-pub(super) fn spellings(key: &Arc<str>, message: &KeyedMessage) -> Spellings {
+/// The keys under which an ask may have been stored.
+pub(crate) type Spellings = Vec<Arc<str>>;
+
+pub(crate) fn spellings(key: &Arc<str>, message: &KeyedMessage) -> Spellings {
     match message {
         KeyedMessage::Json { .. } => vec![key.clone(), replies::other_spelling(key)],
         KeyedMessage::Typed(_) => vec![key.clone()],
@@ -40,6 +43,8 @@ pub(super) fn spellings(key: &Arc<str>, message: &KeyedMessage) -> Spellings {
 #[derive(Default)]
 pub(super) struct KeyReads {
     lookup: Option<(Spellings, Lookup)>,
+    /// The lookups of later asks. They only fill the cache, because the rows may change before their turn.
+    ahead: Vec<BoxFuture<'static, Result<Vec<KeyRow>>>>,
     sweep: Option<RunningSweep>,
     sweeps_after: UnixMillis,
 }
@@ -91,18 +96,24 @@ async fn read_keys(table: RawTable, keys: Spellings) -> Result<Vec<KeyRow>> {
 
 impl Workflow<'_> {
     /// Looks up the key of the next ask, and returns whether that has finished. Otherwise the runner is signalled later.
-    pub(crate) fn has_looked_up(&mut self, key: &Arc<str>, message: &KeyedMessage) -> bool {
+    pub(crate) fn has_looked_up(&mut self, next: Spellings, later: impl Iterator<Item = Spellings>) -> bool {
         let waker = self.waker();
+        let mut cx = Context::from_waker(&waker);
         let Some(OverflowTable { table, key_reads, .. }) = self.state.overflow.as_deref_mut() else { return true };
-        let keys = spellings(key, message);
-        key_reads.lookup.take_if(|(read, _)| *read != keys);
-        let begin = || (keys.clone(), Lookup::Running(Box::pin(read_keys(table.clone(), keys))));
-        let (_, lookup) = key_reads.lookup.get_or_insert_with(begin);
-        if let Lookup::Running(read) = lookup {
-            let Poll::Ready(rows) = read.as_mut().poll(&mut Context::from_waker(&waker)) else { return false };
-            *lookup = Lookup::Done(rows);
+        let read = |keys| -> BoxFuture<'static, _> { Box::pin(read_keys(table.clone(), keys)) };
+        let KeyReads { lookup, ahead, .. } = key_reads;
+        lookup.take_if(|(keys, _)| *keys != next);
+        let is_new = lookup.is_none();
+        let (_, lookup) = lookup.get_or_insert_with(|| (next.clone(), Lookup::Running(read(next))));
+        if let Lookup::Running(running) = lookup {
+            match running.as_mut().poll(&mut cx) {
+                Poll::Ready(rows) => *lookup = Lookup::Done(rows),
+                Poll::Pending if is_new && ahead.is_empty() => ahead.extend(later.take(KEYS_AHEAD).map(read)),
+                Poll::Pending => {}
+            }
         }
-        true
+        ahead.retain_mut(|running| running.as_mut().poll(&mut cx).is_pending());
+        matches!(lookup, Lookup::Done(_)) && ahead.is_empty()
     }
 
     /// Returns the earlier use of a key, unless that has expired. It then removes it, so that the key can be stored again.
