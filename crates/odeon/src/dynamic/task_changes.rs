@@ -45,6 +45,7 @@ impl TaskChanges {
         let head = cell.head();
         let Some(saves) = &head.saves else { return };
         saves.may_change();
+        head.system.recent_cells.note(cell);
         if !self.is_alarm_set.swap(true, Ordering::SeqCst) {
             let changes = self.clone();
             let delay = CHECK_DELAY.min(saves.policy.within / WITHIN_SHARE);

@@ -55,6 +55,8 @@ struct LocalNameTable {
     names: BTreeMap<Arc<str>, LocalName>,
     /// Whether the system is stopping, so that no more holders are started.
     closed: bool,
+    /// Whether a holder may have begun to start or to stop since all names were last found at rest.
+    may_be_changing: bool,
 }
 
 struct LocalName {
@@ -225,17 +227,23 @@ impl LocalNames {
         self.table.lock().names.get(name).map(|found| found.address(name))
     }
 
-    /// Returns up to `most` names from `start` on.
-    pub(super) fn names_from(&self, start: Bound<&str>, most: usize) -> Vec<Arc<str>> {
+    /// Returns up to `most` names with a prefix from `start` on.
+    pub(super) fn names_from(&self, start: Bound<&str>, prefix: &str, most: usize) -> Vec<Arc<str>> {
         let table = self.table.lock();
         let names = table.names.range::<str, _>((start, Bound::Unbounded));
-        names.take(most).map(|(name, _)| name.clone()).collect()
+        names.map(|(name, _)| name.clone()).take_while(|name| name.starts_with(prefix)).take(most).collect()
     }
 
     pub(super) fn starting_name(&self) -> Option<Arc<str>> {
         let is_between =
             |found: &LocalName| matches!(found.state, LocalNameState::Starting | LocalNameState::Stopping(_));
-        self.table.lock().names.iter().find(|(_, found)| is_between(found)).map(|(name, _)| name.clone())
+        let mut table = self.table.lock();
+        if !table.may_be_changing {
+            return None;
+        }
+        let name = table.names.iter().find(|(_, found)| is_between(found)).map(|(name, _)| name.clone());
+        table.may_be_changing = name.is_some();
+        name
     }
 
     pub(super) fn is_troupe(&self, name: &str) -> bool {
@@ -419,6 +427,7 @@ impl LocalNames {
 
     pub(super) fn stopping(&self, name: &Arc<str>, cell: &Arc<dyn AnyCell>, close: &mut dyn FnMut() -> Vec<Envelope>) {
         let mut table = self.table.lock();
+        table.may_be_changing = true;
         let Some(found) = table.names.get_mut(name) else {
             drop(table);
             drop(close());
@@ -443,6 +452,7 @@ impl LocalNames {
     ) -> bool {
         let system = &cell.head().system;
         let mut table = self.table.lock();
+        table.may_be_changing = true;
         let closed = table.closed;
         let Some(found) = table.names.get_mut(name) else { return true };
         found.proven |= failure.is_none();
@@ -534,7 +544,10 @@ fn closing(name: &str) -> Error {
 
 /// Creates a holder for a name whose state is `Starting`. Only the caller that set this state may call it.
 fn start(table: &Mutex<LocalNameTable>, epoch: &AtomicU64, system: &Arc<SystemInner>, name: &Arc<str>) {
-    let Some(declaration) = table.lock().names.get(name).map(|found| found.declaration.clone()) else { return };
+    let mut locked = table.lock();
+    locked.may_be_changing = true;
+    let Some(declaration) = locked.names.get(name).map(|found| found.declaration.clone()) else { return };
+    drop(locked);
     let made = if declaration.policy.troupe.is_some() {
         LocalTroupe::start(system, declaration, Some(name.clone())).map(LocalNameState::Troupe)
     } else {

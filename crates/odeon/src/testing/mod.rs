@@ -51,16 +51,17 @@ use crate::{
     runtime::{
         actor::Actor,
         backend::Agent,
-        core::{ActorType, cell, saves::SAVE_DUE},
+        core::{ActorType, AnyCell, cell, recent_cells::WeakCells, saves::SAVE_DUE},
         reference::ActorRef,
         system::{System, SystemConfig, SystemInner, end_all},
         task::{Task, TaskValue, typed_body},
     },
 };
+use parking_lot::Mutex;
 use std::{
     fmt,
     ops::Deref,
-    sync::Arc,
+    sync::{Arc, Weak},
     task::Waker,
     time::{Duration, SystemTime},
 };
@@ -82,6 +83,8 @@ pub struct TestSystem(TestHandle);
 struct TestHandle {
     system: System,
     backend: Arc<LocalSystem>,
+    /// The result of the last [`Self::unfinished_cells`].
+    unfinished: Arc<Mutex<WeakCells>>,
 }
 
 impl TestSystem {
@@ -108,7 +111,7 @@ impl TestSystem {
         let inner = SystemInner::start(config).expect("failed to create the system's threads or sockets");
         let backend = LocalSystem::new(&inner);
         inner.set_backend(backend.clone());
-        Self(TestHandle { system: System { inner }.in_memory(), backend })
+        Self(TestHandle { system: System { inner }.in_memory(), backend, unfinished: Arc::default() })
     }
 
     /// Returns the time that `ctx.now()` returns.
@@ -128,7 +131,7 @@ impl TestSystem {
     pub async fn settle(&self) {
         self.0.settle().await;
         // The changes of Python's tasks are otherwise noticed in real time. Check only once, because a task may never finish.
-        let mut changed = self.inner.registry.all();
+        let mut changed = self.0.unfinished_cells();
         changed.retain(|cell| cell.head().saves.as_ref().is_some_and(|saves| saves.has_changed()));
         if !changed.is_empty() {
             changed.iter().for_each(|cell| cell::signal(cell, SAVE_DUE));
@@ -213,7 +216,7 @@ impl TestHandle {
 
     /// Finds an attempt that can continue while the clock is paused.
     fn busy_task(&self) -> Option<Task> {
-        let cells = self.system.inner.registry.all();
+        let cells = self.unfinished_cells();
         let saves = cells.iter().filter_map(|cell| cell.head().saves.as_ref());
         let (asleep, others): (Vec<_>, Vec<_>) =
             saves.flat_map(|saves| saves.workflow.task_attempts()).partition(|task| task.0.is_asleep());
@@ -226,15 +229,39 @@ impl TestHandle {
     /// Names something that has work to do.
     fn busy(&self) -> Option<String> {
         let system = &self.system.inner;
-        let is_piping = |head: &cell::Head| head.extra.lock().as_ref().is_some_and(|extra| extra.pipes > 0);
-        let actor =
-            system.registry.all().into_iter().find(|cell| cell.head().load() != (0, false) || is_piping(cell.head()));
+        let actor = self.unfinished_cells().into_iter().find(|cell| has_work(cell.head()) || is_piping(cell.head()));
         let actor = actor.map(|cell| cell.head().label()).or_else(|| Some(self.backend.starting_name()?.to_string()));
         actor
             .or_else(|| self.busy_task().map(|task| format!("{task:?}, which is not in `task.sleep`,")))
             .or_else(|| (!system.scheduler.is_quiet()).then(|| "some actor".to_owned()))
             .filter(|_| !system.is_stopping())
     }
+
+    /// Returns the actors that have messages, pipes, durable tasks or changes that are not saved.
+    fn unfinished_cells(&self) -> Vec<Arc<dyn AnyCell>> {
+        let system = &self.system.inner;
+        let has_unsaved_or_tasks = |head: &cell::Head| {
+            head.saves.as_ref().is_some_and(|saves| saves.has_changed() || !saves.workflow.task_attempts().is_empty())
+        };
+        let is_unfinished = |head: &cell::Head| {
+            has_work(head)
+                || system.registry.get(head.serial).is_some() && (is_piping(head) || has_unsaved_or_tasks(head))
+        };
+        let mut unfinished = self.unfinished.lock();
+        unfinished.extend(system.recent_cells.take());
+        let cells = unfinished.values().filter_map(Weak::upgrade).filter(|cell| is_unfinished(cell.head()));
+        let cells = Vec::from_iter(cells);
+        *unfinished = cells.iter().map(|cell| (cell.head().serial, Arc::downgrade(cell))).collect();
+        cells
+    }
+}
+
+fn has_work(head: &cell::Head) -> bool {
+    head.load() != (0, false)
+}
+
+fn is_piping(head: &cell::Head) -> bool {
+    head.extra.lock().as_ref().is_some_and(|extra| extra.pipes > 0)
 }
 
 impl Default for TestSystem {

@@ -46,6 +46,7 @@ pub(crate) mod grace;
 pub(crate) mod handler_names;
 pub(crate) mod handoff;
 pub(crate) mod pipe;
+pub(crate) mod recent_cells;
 pub(crate) mod registry;
 pub(crate) mod replies;
 pub(crate) mod reply;

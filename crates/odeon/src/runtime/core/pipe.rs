@@ -13,6 +13,7 @@ pub(crate) struct Pipe(Arc<dyn AnyCell>);
 impl Pipe {
     pub(crate) fn open(cell: Arc<dyn AnyCell>) -> Self {
         cell.head().with_extra(|extra| extra.pipes += 1);
+        cell.head().system.recent_cells.note(&cell);
         Self(cell)
     }
 

@@ -398,6 +398,7 @@ pub(crate) fn schedule_last(task: Task) {
 #[inline]
 fn queue(task: Task, here: impl FnOnce(&Runner, Task)) {
     let head = task.head();
+    head.system.recent_cells.note(&task);
     if head.kind.options.blocking {
         run::run_blocking(task);
         return;
