@@ -10,6 +10,7 @@ from typing import Any
 
 from . import _native, _raised, _tasks
 from ._actor import Actor, ActorOptions
+from ._held_items import HeldItems
 from ._loop import wait
 from ._message import TYPES, Message
 from ._methods import Method, is_async
@@ -63,7 +64,8 @@ async def _each(items: Any) -> AsyncGenerator[object, None]:
 class _Production:
     def __init__(self, actor: Actor, message: type[Message[Any]], items: object, awaits_commits: bool) -> None:
         self._context, self._message, self._awaits_commits = actor.ctx._raw, message, awaits_commits
-        task = actor.ctx.spawn(self._run(items))
+        self._held = HeldItems(self._save_and_send)
+        self._task = task = actor.ctx.spawn(self._run(items))
         try:
             self.source, self._producer = TYPES.streams[message].native.produce(self._context)
         except BaseException:
@@ -75,35 +77,55 @@ class _Production:
         task.add_done_callback(lambda _: self._close(cancellation))
 
     def _close(self, cancellation: "_native.Operation[object]") -> None:
+        self._held.discard()
         self._watcher.cancel()
         cancellation.cancel()  # The watcher may not have started.
         self._producer.close()
 
     async def _run(self, items: object) -> None:
-        failure, declared = None, self._message._options.raises
+        failure = None
         try:
             async with contextlib.aclosing(_each(items)) as each:
                 await self._send_all(each)
         except (Exception, SystemExit) as error:
-            failure, actor = _raised.text_of(error, declared), self._context.label()
-            if not isinstance(error, declared):
-                logging.getLogger("odeon").error("%s: a stream failed", actor, exc_info=error, extra={"actor": actor})
+            failure = self._report(error)
+        await self._held.flush()
         await self._committed()
         self._producer.end(failure)
+
+    def _report(self, error: BaseException) -> str:
+        """Returns the text for the consumer."""
+        declared = self._message._options.raises
+        if not isinstance(error, declared):
+            actor = self._context.label()
+            logging.getLogger("odeon").error("%s: a stream failed", actor, exc_info=error, extra={"actor": actor})
+        return _raised.text_of(error, declared)
 
     async def _send_all(self, items: AsyncIterable[object]) -> None:
         count = 0
         async for item in items:
-            sending = self._producer.send(item)
-            try:
-                await self._committed()
-                if not await wait(sending):
-                    # Wait for the watcher, whose cancellation would otherwise interrupt the generator's cleanup.
-                    await asyncio.Future()
-            finally:
-                sending.cancel()
+            encoded = self._producer.encode(item)
+            if self._awaits_commits:
+                await self._held.add(encoded)
+                continue
+            await self._send([encoded])
             if (count := count + 1) % _ITEMS_PER_TURN == 0:
                 await asyncio.sleep(0)
+
+    async def _save_and_send(self, items: list[bytes]) -> None:
+        try:
+            await self._committed()
+        except Exception as error:
+            # The generator may be waiting for something else, so it would not notice.
+            self._producer.end(self._report(error))
+            self._task.cancel()
+            raise asyncio.CancelledError from error
+        await self._send(items)
+
+    async def _send(self, items: list[bytes]) -> None:
+        if not await wait(self._producer.send(items)):
+            # Wait for the watcher, whose cancellation would otherwise interrupt the generator's cleanup.
+            await asyncio.Future()
 
     async def _committed(self) -> None:
         if self._awaits_commits:

@@ -36,7 +36,7 @@ class Stream(Generic[T_co]):
     The generator runs in an asyncio task of its actor, so other handlers can run at each `yield`. It can change `self`,
     but it cannot set reminders, deliver or start durable tasks. Its changes are not undone if it fails. In a durable
     actor, each item waits until the changes so far are saved, unless the handler has `@odeon.reads` or the class has
-    `within`.
+    `within`. Up to 1,024 items that follow each other quickly share one save.
     """
 
     def __init__(self, raw: _native.Consumer, raises: _raised.Declared) -> None:

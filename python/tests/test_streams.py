@@ -86,6 +86,25 @@ async def test_a_cancelled_read_loses_no_item_and_an_error_follows_the_items(sys
         await anext(stream)
 
 
+async def test_quick_items_of_a_durable_actor_come_in_order_and_never_before_their_save(system):
+    stream = await (counter := system.named(DurableCounter, 1)).ask(Count(10**9))
+    assert [await anext(stream) for _ in range(3000)] == list(range(3000))
+    counter.kill()
+    received = 3000
+    with pytest.raises(odeon.ActorStopped):
+        async for _ in stream:
+            received += 1
+    assert received <= (await counter.ask(Progress()))[0] <= received + 3 * 1024
+
+
+async def test_the_held_items_of_a_durable_actor_come_before_its_error(system):
+    stream = await (counter := system.named(DurableCounter, 1)).ask(Count(50, hangs=True))
+    await counter.ask(Resume())
+    assert [await anext(stream) for _ in range(51)] == [*range(50), -1]
+    with pytest.raises(odeon.Handler, match="expected int, but got str"):
+        await anext(stream)
+
+
 @pytest.mark.parametrize("end", ["stop", "kill"])
 async def test_an_item_follows_its_save_and_an_interrupted_stream_fails(system, end):
     stream = await (counter := system.named(DurableCounter, 1)).ask(Count(3, hangs=True))

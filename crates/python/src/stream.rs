@@ -6,7 +6,7 @@ use crate::{
 };
 use odeon::dynamic;
 use parking_lot::Mutex;
-use pyo3::{exceptions::PyRuntimeError, prelude::*};
+use pyo3::{exceptions::PyRuntimeError, prelude::*, types::PyBytes};
 use std::{
     future::poll_fn,
     sync::Arc,
@@ -52,11 +52,22 @@ impl Producer {
 
 #[pymethods]
 impl Producer {
-    /// Serializes the item at once. The result is `False` if the stream was cancelled.
-    fn send(&self, item: &Bound<'_, PyAny>) -> PyResult<Operation> {
+    fn encode(&self, item: &Bound<'_, PyAny>) -> PyResult<Vec<u8>> {
+        self.1.encode(item)
+    }
+
+    /// Sends encoded items. The result is `False` if the stream was cancelled.
+    fn send(&self, items: Vec<Bound<'_, PyBytes>>) -> PyResult<Operation> {
         let producer = self.get()?;
-        let item = self.1.encode(item)?;
-        Ok(Operation::new(None, async move { Ok(producer.send(item).await.is_ok()) }))
+        let items = Vec::from_iter(items.iter().map(|item| item.as_bytes().to_vec()));
+        Ok(Operation::new(None, async move {
+            for item in items {
+                if producer.send(item).await.is_err() {
+                    return Ok(false);
+                }
+            }
+            Ok(true)
+        }))
     }
 
     fn end(&self, failure: Option<String>) -> PyResult<()> {
