@@ -107,8 +107,11 @@ from .project import Project
 __all__ = ["BundleError", "build"]
 
 
-def build(source: Path, output: Path, *, with_dependencies: bool = True) -> None:
-    """Writes the bundle of a script or a folder to `output`. Raises `BundleError` if the program cannot be packed."""
+def build(source: Path, output: Path, *, with_dependencies: bool = True, is_local: bool = False) -> None:
+    """Writes the bundle of a script or a folder to `output`. Raises `BundleError` if the program cannot be packed.
+
+    With `is_local`, the bundle refers to this installation of `odeon` instead of copying it, and runs only here.
+    """
     project = Project.read(source)
     here = Path(__file__).parent
     entries = {"__main__.py": here / "launcher.py"}
@@ -119,7 +122,11 @@ def build(source: Path, output: Path, *, with_dependencies: bool = True) -> None
         site = dependencies.install(wanted, project.folder, scratch)
         project.write_metadata(site)
         entries |= {f"site/{name}": path for name, path in files.walk(site).items()}
-        entries |= {f"site/odeon/{name}": path for name, path in files.walk(here.parent).items()}
+        if is_local:
+            entries["site/odeon.pth"] = scratch / "odeon.pth"
+            entries["site/odeon.pth"].write_text(f"import sys; sys.path.append({str(here.parents[1])!a})\n")
+        else:
+            entries |= {f"site/odeon/{name}": path for name, path in files.walk(here.parent).items()}
         entries["script"] = scratch / "script"
         entries["script"].write_text(project.entry.file, encoding="utf-8")
         if (entry := project.entry).module:

@@ -1,6 +1,7 @@
 """`python -m odeon.bundle`, which `odeon deploy` runs."""
 
 import argparse
+import os
 import sys
 from pathlib import Path
 
@@ -16,8 +17,9 @@ def main() -> int:
     parser.add_argument("output", type=Path, help="the file to write")
     parser.add_argument("--no-dependencies", action="store_true", help="use the packages installed on each host")
     arguments = parser.parse_args()
+    is_local = "ODEON_BUNDLE_IS_LOCAL" in os.environ
     try:
-        build(arguments.source, arguments.output, with_dependencies=not arguments.no_dependencies)
+        build(arguments.source, arguments.output, with_dependencies=not arguments.no_dependencies, is_local=is_local)
     except (BundleError, OSError, UnicodeError) as error:
         print(f"error: {error}", file=sys.stderr)
         return EXIT_REFUSED

@@ -27,6 +27,8 @@ pub(super) async fn run_deploy(words: &[String], worker_args: &[String]) -> io::
     let mut worst = Outcome::Failed;
     // The next `odeon dev` clears that directory, including the files of an interrupted bundler.
     command.args(words).arg("--").args(worker_args).env("TMPDIR", temporary_directory());
+    // The hosts are on this machine, so a Python bundle needs no copy of the `odeon` package.
+    command.env("ODEON_BUNDLE_IS_LOCAL", "1");
     let show = |line: String| {
         worst = worst.max(match line.strip_prefix("  - ").and_then(|item| item.split(':').next()) {
             Some("NO ROLLBACK") => Outcome::NeedsNoWayBack,
