@@ -4,7 +4,7 @@ import asyncio
 import itertools
 import os
 import sys
-from collections.abc import Callable, Coroutine
+from collections.abc import Awaitable, Callable, Coroutine
 from typing import Any, TypeVar
 from weakref import WeakKeyDictionary
 
@@ -57,6 +57,17 @@ async def wait(operation: "_native.Operation[T]") -> T:
     finally:
         wakeups.futures.pop(token, None)
     return result[0]
+
+
+def begin(operation: "_native.Operation[T]") -> Callable[[], Awaitable[T]]:
+    """Starts an operation now. The returned function waits for its result."""
+    wakeups = wakeups_of(asyncio.get_running_loop())
+    early = operation.poll(wakeups.bell, next(wakeups.tokens))
+
+    async def finish() -> T:
+        return await wait(operation) if early is None else early[0]
+
+    return finish
 
 
 def _is_under_gevent() -> bool:

@@ -10,8 +10,9 @@ from typing import Any
 
 from . import _native, _raised, _tasks
 from ._actor import Actor, ActorOptions
-from ._held_items import HeldItems
-from ._loop import wait
+from ._errors import Error
+from ._held_items import Batch, HeldItems, Saved
+from ._loop import begin, wait
 from ._message import TYPES, Message
 from ._methods import Method, is_async
 
@@ -39,9 +40,8 @@ def streaming(handler: Method, options: ActorOptions) -> Method:
             raise TypeError(f"{handler.__qualname__} has to yield its items, but it returned {type(items).__name__}")
         # Later handlers may change a collection that belongs to the state.
         items = list(items) if isinstance(items, list | dict | set) else items
-        return _Production(
-            actor, type(message), items, awaits_commits=options.durable and options.always and not reads
-        ).source
+        awaits_commits = options.durable and options.always and not reads
+        return _Production(actor, type(message), items, awaits_commits, options.blocking).source
 
     return reply
 
@@ -62,9 +62,12 @@ async def _each(items: Any) -> AsyncGenerator[object, None]:
 
 
 class _Production:
-    def __init__(self, actor: Actor, message: type[Message[Any]], items: object, awaits_commits: bool) -> None:
+    def __init__(
+        self, actor: Actor, message: type[Message[Any]], items: object, awaits_commits: bool, is_blocking: bool
+    ) -> None:
+        self._is_blocking = is_blocking
         self._context, self._message, self._awaits_commits = actor.ctx._raw, message, awaits_commits
-        self._held = HeldItems(self._save_and_send)
+        self._held = HeldItems(self._request_save, self._send_when_saved)
         self._task = task = actor.ctx.spawn(self._run(items))
         try:
             self.source, self._producer = TYPES.streams[message].native.produce(self._context)
@@ -90,7 +93,10 @@ class _Production:
         except (Exception, SystemExit) as error:
             failure = self._report(error)
         await self._held.flush()
-        await self._committed()
+        try:
+            await self._committed()
+        except Error as error:
+            failure = self._report(error)
         self._producer.end(failure)
 
     def _report(self, error: BaseException) -> str:
@@ -107,20 +113,23 @@ class _Production:
             encoded = self._producer.encode(item)
             if self._awaits_commits:
                 await self._held.add(encoded)
+                # The thread of a blocking actor can save it, or run a handler, between two items of one step.
+                if self._is_blocking:
+                    await self._held.flush()
                 continue
             await self._send([encoded])
             if (count := count + 1) % _ITEMS_PER_TURN == 0:
                 await asyncio.sleep(0)
 
-    async def _save_and_send(self, items: list[bytes]) -> None:
+    async def _send_when_saved(self, batch: Batch) -> None:
         try:
-            await self._committed()
+            await batch.saved()
         except Exception as error:
             # The generator may be waiting for something else, so it would not notice.
             self._producer.end(self._report(error))
             self._task.cancel()
             raise asyncio.CancelledError from error
-        await self._send(items)
+        await self._send(batch.items)
 
     async def _send(self, items: list[bytes]) -> None:
         if not await wait(self._producer.send(items)):
@@ -129,4 +138,7 @@ class _Production:
 
     async def _committed(self) -> None:
         if self._awaits_commits:
-            await wait(self._context.committed(TYPES[self._message]))
+            await self._request_save()()
+
+    def _request_save(self) -> Saved:
+        return begin(self._context.committed(TYPES[self._message]))

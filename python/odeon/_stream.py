@@ -36,7 +36,11 @@ class Stream(Generic[T_co]):
     The generator runs in an asyncio task of its actor, so other handlers can run at each `yield`. It can change `self`,
     but it cannot set reminders, deliver or start durable tasks. Its changes are not undone if it fails. In a durable
     actor, each item waits until the changes so far are saved, unless the handler has `@odeon.reads` or the class has
-    `within`. Up to 1,024 items that follow each other quickly share one save.
+    `within`. Up to 1,024 items that are yielded without an `await` between them share one save.
+
+    The stream fails if its generator yields while an `async` handler is running whose changes are then undone. It also
+    fails if the state cannot be saved, and the log then has the cause. Do not yield within `asyncio.timeout`, because
+    a timeout that expires at the `yield` cancels the stream.
     """
 
     def __init__(self, raw: _native.Consumer, raises: _raised.Declared) -> None:

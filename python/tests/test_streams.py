@@ -52,6 +52,35 @@ class DurableCounter(Counter, name="durable", durable="always"):
     pass
 
 
+class Look(odeon.Message[odeon.Stream[int]]): ...
+
+
+class Fail(odeon.Message[None]):
+    turns: int
+
+
+class Looker(odeon.Actor, name="looker", durable=True, transactional=True):
+    value: int = 0
+
+    def __init__(self):
+        self._changed = asyncio.Event()
+
+    async def look(self, _: Look):
+        yield self.value
+        await self._changed.wait()
+        for _turn in range(5):
+            yield self.value
+            yield self.value
+            await asyncio.sleep(0)
+
+    async def fail(self, fail: Fail):
+        self.value = 1
+        self._changed.set()
+        for _ in range(fail.turns):
+            await asyncio.sleep(0)
+        raise ValueError("no")
+
+
 async def progress_when(counter, condition):
     async with asyncio.timeout(30):
         while not condition(*(progress := await counter.ask(Progress()))):
@@ -95,6 +124,20 @@ async def test_quick_items_of_a_durable_actor_come_in_order_and_never_before_the
         async for _ in stream:
             received += 1
     assert received <= (await counter.ask(Progress()))[0] <= received + 3 * 1024
+
+
+@pytest.mark.parametrize("turns", range(5))
+async def test_no_item_shows_a_change_that_is_undone(system, turns):
+    stream = await (looker := system.named(Looker, 1)).ask(Look())
+    items = [await anext(stream)]
+    with pytest.raises(odeon.Handler):
+        await looker.ask(Fail(turns))
+    try:
+        async for item in stream:
+            items.append(item)
+    except odeon.Handler as error:
+        assert "undone" in str(error)
+    assert set(items) == {0}
 
 
 async def test_the_held_items_of_a_durable_actor_come_before_its_error(system):
