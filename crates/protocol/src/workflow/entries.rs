@@ -199,7 +199,7 @@ mod tests {
 
     impl Entry for u64 {
         type Key = u8;
-        type Index = BTreeMap<u64, usize>;
+        type Index = BTreeMap<Self, usize>;
 
         fn size(&self, _: &u8) -> usize {
             *self as usize

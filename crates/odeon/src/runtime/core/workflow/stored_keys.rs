@@ -57,9 +57,11 @@ enum Lookup {
 struct RunningSweep {
     progress: KeySweep,
     rest: RawRange,
-    /// It returns the next rows, and the rest after them.
-    read: Option<BoxFuture<'static, Result<(Vec<RawRow>, RawRange)>>>,
+    read: Option<BatchRead>,
 }
+
+/// It returns the next rows, and the rest after them.
+type BatchRead = BoxFuture<'static, Result<(Vec<RawRow>, RawRange)>>;
 
 impl KeyReads {
     pub(super) fn forget_lookup(&mut self) {
