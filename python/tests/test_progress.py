@@ -68,6 +68,61 @@ async def test_deletions_in_a_ring_finish_or_are_cancelled(system, size):
     assert [await system.named(Depot, key).ask(Stocktake()) for key in range(size)] == [(0, 0)] * size
 
 
+class Flood(odeon.Message[None]): ...
+
+
+class Resend(odeon.Message[None]): ...
+
+
+class Ring(odeon.Message[None]): ...
+
+
+class Fetch(odeon.Message[None]): ...
+
+
+class Closed(odeon.Actor, name="progress.closed", durable=True):
+    def started(self):
+        raise RuntimeError("closed")
+
+    def take(self, _: Parcel): ...
+
+
+class Dispatcher(odeon.Actor, name="progress.dispatcher", durable=True):
+    resent: int = 0
+    rung: int = 0
+
+    def flood(self, _: Flood):
+        for _parcel in range(1500):
+            self.ctx.deliver(self.ctx.named(Closed, "a"), Parcel([]))
+        self.ctx.remind("ring", "1s", Ring())
+        self.ctx.remind_every("resend", "5s", Resend())
+        self.ctx.run_task("fetch", Fetch())
+
+    def resend(self, _: Resend):
+        self.resent += 1
+        self.ctx.deliver(self.ctx.named(Closed, "a"), Parcel([]))
+
+    @staticmethod
+    @odeon.task()
+    async def fetch(_: Fetch, task: odeon.Task) -> Ring:
+        await task.sleep(20)
+        return Ring()
+
+    def ring(self, _: Ring):
+        self.rung += 1
+
+    @odeon.reads
+    def stocktake(self, _: Stocktake):
+        return self.resent, self.rung
+
+
+async def test_stuck_deliveries_delay_only_the_reminders_and_outcomes_that_add_more(system):
+    dispatcher = system.named(Dispatcher, "a")
+    await dispatcher.ask(Flood())
+    await system.advance("28s")
+    assert await dispatcher.ask(Stocktake()) == (1, 2)
+
+
 class Store(odeon.Message[None]):
     size: int
     seconds: float = 0

@@ -88,6 +88,73 @@ async fn overfull_outboxes_in_a_ring_drain() {
     }
 }
 
+/// Cannot start, so the deliveries to it are stuck.
+#[data]
+struct Closed;
+
+#[actor("progress.closed", durable)]
+impl Closed {
+    fn start() -> odeon::Result<Self> {
+        Err(odeon::Error::other("closed"))
+    }
+
+    fn take(&mut self, _: Crate) {}
+}
+
+#[message]
+struct Flood;
+#[message]
+struct Resend;
+#[message]
+struct Ring;
+#[message]
+struct Fetch;
+
+#[data]
+#[derive(Default)]
+struct Dispatcher {
+    resent: usize,
+    rung: usize,
+}
+
+#[actor("progress.dispatcher", durable)]
+impl Dispatcher {
+    fn flood(&mut self, _: Flood, ctx: &mut Context<Self>) {
+        (0..1500).for_each(|_| ctx.deliver(&ctx.named::<Closed>("a"), load(0..0, 0)));
+        ctx.remind("ring", Duration::from_secs(1), Ring);
+        ctx.remind_every("resend", Duration::from_secs(5), Resend);
+        ctx.run_task("fetch", Fetch);
+    }
+
+    fn resend(&mut self, _: Resend, ctx: &mut Context<Self>) {
+        self.resent += 1;
+        ctx.deliver(&ctx.named::<Closed>("a"), load(0..0, 0));
+    }
+
+    #[task]
+    async fn fetch(_: Fetch, task: odeon::Task) -> odeon::Result<Ring> {
+        task.sleep(Duration::from_secs(20)).await;
+        Ok(Ring)
+    }
+
+    fn ring(&mut self, _: Ring) {
+        self.rung += 1;
+    }
+
+    fn stocktake(&self, _: Stocktake) -> (usize, usize) {
+        (self.resent, self.rung)
+    }
+}
+
+#[tokio::test]
+async fn stuck_deliveries_delay_only_the_reminders_and_outcomes_that_add_more() {
+    let system = TestSystem::new();
+    let dispatcher = system.named::<Dispatcher>("a");
+    dispatcher.ask(Flood).await.unwrap();
+    system.advance(Duration::from_secs(28)).await;
+    assert_eq!(dispatcher.ask(Stocktake).await.unwrap(), (1, 2));
+}
+
 #[tokio::test]
 async fn deletions_in_a_ring_finish_or_are_cancelled() {
     for size in 1..=3 {

@@ -51,7 +51,7 @@ pub struct StoredTask {
     pub attempts: u32,
     /// How many attempts have returned an error, panicked or timed out.
     pub failures: u32,
-    /// How often it has been postponed after any error. This determines the backoff.
+    /// How often it has been postponed after any error, or since it has failed. This determines the backoff.
     pub delays: u32,
     /// How many instances in a row have crashed while it was active.
     pub crashes: u32,
@@ -101,6 +101,14 @@ impl StoredTask {
         }
     }
 
+    /// Ends its attempts. Its later delays and crashes are those of the handler for this failure.
+    pub fn fail(&mut self, error: String) {
+        self.error = Some(error.clone());
+        self.outcome = Some(TaskOutcome::Failed(error));
+        self.delays = 0;
+        self.crashes = 0;
+    }
+
     /// Returns whether it gets no further attempt, and has no result.
     #[must_use]
     pub const fn has_failed(&self) -> bool {
@@ -117,7 +125,8 @@ impl StoredTask {
     /// Returns whether it has been delayed or interrupted so often that an operator should know.
     #[must_use]
     pub fn is_stuck(&self) -> bool {
-        self.delays.max(self.crashes) >= STUCK_DELAYS
+        let before_failure = if self.has_failed() { self.failures.saturating_sub(1) } else { 0 };
+        self.delays.saturating_add(before_failure).max(self.crashes) >= STUCK_DELAYS
     }
 
     /// Returns the size of a new task with this key and this input.

@@ -26,7 +26,7 @@ pub(super) fn weight(delivery: &Delivery) -> usize {
     (size_of_delivery(delivery) / UNIT_BYTES).max(1)
 }
 
-/// How much incoming deliveries have added to the outbox since it was last empty.
+/// How much the handlers of deliveries, reminders and outcomes have added to the outbox since it was last empty.
 ///
 /// It lets the answers to a large fan-out in while that is still being sent. Their senders would otherwise all have to retry.
 #[derive(Debug, Default)]
@@ -48,9 +48,20 @@ pub enum Pressure {
     High,
     /// The actor takes no messages that could add deliveries, apart from deliveries and reminders.
     Full,
-    /// It is twice as large as that. Reminders wait too, and so do the deliveries of senders that are less full,
+    /// It is twice as large as that. Reminders, the outcomes of tasks and the deliveries of senders that are less full wait too,
     /// if their handlers would enlarge the outbox.
     Overfull,
+}
+
+impl Pressure {
+    fn of(fill: usize) -> Self {
+        match 2 * fill / scaled(OUTBOX_DELIVERIES) {
+            0 => Self::Low,
+            1 => Self::High,
+            2 | 3 => Self::Full,
+            _ => Self::Overfull,
+        }
+    }
 }
 
 /// Returns whether the outbox of a saved record is [overfull](Pressure::Overfull). It cannot tell the size of the backlog's messages.
@@ -58,7 +69,7 @@ pub enum Pressure {
 pub fn is_overfull(record: &WorkflowRecord) -> bool {
     let bytes: usize = record.outbox.values().map(size_of_delivery).sum();
     let fill = (record.outbox.len() + record.overflow.deliveries).max(bytes / UNIT_BYTES);
-    fill >= 2 * scaled(OUTBOX_DELIVERIES)
+    Pressure::of(fill) == Pressure::Overfull
 }
 
 impl Outbox {
@@ -76,12 +87,13 @@ impl Outbox {
     /// Returns how full the outbox is.
     #[must_use]
     pub fn pressure(&self) -> Pressure {
-        match 2 * self.fill() / scaled(OUTBOX_DELIVERIES) {
-            0 => Pressure::Low,
-            1 => Pressure::High,
-            2 | 3 => Pressure::Full,
-            _ => Pressure::Overfull,
-        }
+        Pressure::of(self.fill())
+    }
+
+    /// Returns whether the actor handles one of its reminders, or the outcome of a task.
+    #[must_use]
+    pub fn has_room_for_own_work(&self, message_type: u64) -> bool {
+        self.pressure() < Pressure::Overfull || !self.growth.costs.contains_key(&message_type)
     }
 
     /// Returns whether the actor takes a delivery. `senders_fill` is known if the sender is blocked itself.
@@ -96,7 +108,7 @@ impl Outbox {
             && !planted::is(Fault::FullOutboxRefusesAll)
     }
 
-    /// Records that the handler of a delivery with this message type begins, or that it has ended.
+    /// Records that the handler of a delivery, reminder or outcome with this message type begins, or that it has ended.
     pub fn note_handler(&mut self, message_type: Option<u64>) {
         self.growth.running = message_type.map(|message_type| (message_type, 0));
     }

@@ -213,9 +213,22 @@ fn fail_attempt(task: &mut StoredTask, error: AttemptError, limit: u32, now: Uni
         postpone(task, &text, now);
         return None;
     }
-    task.error = Some(text.clone());
-    task.outcome = Some(TaskOutcome::Failed(text));
+    task.fail(text);
     task.outcome.clone()
+}
+
+/// Returns a task that an operator has cancelled, unless its failure could not be handled before and is therefore dropped.
+///
+/// A failure that only waits for its turn stays, so that a repeated request does not take it from its handler. `is_withdrawn` tells that
+/// an active attempt has not begun.
+#[must_use]
+pub fn cancel(mut task: StoredTask, is_withdrawn: bool, now: UnixMillis) -> Option<StoredTask> {
+    if !task.has_failed() {
+        task.may_have_run |= task.retry_at.is_none() && !is_withdrawn;
+        task.fail("an operator has cancelled the task".to_owned());
+    }
+    let is_unhandled = task.delays > 0 || task.crashes > EXCUSED_CRASHES;
+    (!is_unhandled).then_some(StoredTask { retry_at: Some(now), ..task })
 }
 
 /// Changes each active task.

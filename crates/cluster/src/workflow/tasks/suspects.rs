@@ -12,7 +12,7 @@
 //! A task that waits for its places is not active, so further crashes do not concern it.
 
 use super::EXCUSED_CRASHES;
-use crate::workflow::{StoredTask, TaskOutcome, UnixMillis, after};
+use crate::workflow::{StoredTask, UnixMillis, after};
 use std::time::Duration;
 
 /// The number of places in a process.
@@ -53,11 +53,8 @@ pub fn note_crash(task: &mut StoredTask, limit: u32, now: UnixMillis) {
     }
     task.failures = task.failures.saturating_add(caused);
     if task.failures >= limit {
-        let error = format!("the worker has crashed during {} attempts in a row", task.worker_crashes);
-        task.error = Some(error.clone());
-        task.outcome = Some(TaskOutcome::Failed(error));
+        task.fail(format!("the worker has crashed during {} attempts in a row", task.worker_crashes));
         task.may_have_run = true;
-        task.crashes = 0;
         task.retry_at = Some(now);
     }
 }

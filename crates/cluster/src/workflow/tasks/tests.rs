@@ -88,6 +88,38 @@ fn a_stop_keeps_results_and_does_not_count_as_a_crash() {
 }
 
 #[test]
+fn a_cancellation_drops_a_failure_only_if_its_handler_has_failed() {
+    let mut actor = with(&["a"]);
+    while attempt(&mut actor, Err(AttemptError::new(ErrorKind::Temporary, "no")), 4).is_some() {}
+    let (mut tasks, mut record) = actor;
+    tasks.stop(&mut record, |_| false, 5);
+    let waiting = cancel(record.tasks["a"].clone(), false, 6).unwrap();
+    assert_eq!((waiting.error.as_deref(), waiting.retry_at, waiting.is_stuck()), (Some("no"), Some(6), true));
+
+    activate(&mut tasks, &mut record, 6, 1);
+    let crashed = |crashes| {
+        let task = StoredTask { crashes, ..record.tasks["a"].clone() };
+        cancel(task, false, 7).is_some()
+    };
+    assert_eq!([1, 2, 3].map(crashed), [true, true, false]);
+
+    assert_eq!(tasks.next_attempt(&record, 1), None);
+    let ended = tasks.take_outcome(&mut record).unwrap();
+    put_back(&mut record, ended, "no handler", 7);
+    assert_eq!(cancel(record.tasks["a"].clone(), false, 8), None);
+}
+
+#[test]
+fn a_cancelled_task_may_have_run_unless_its_attempt_was_withdrawn_and_a_repetition_changes_nothing() {
+    for is_withdrawn in [false, true] {
+        let task = StoredTask { delays: 5, crashes: 5, ..StoredTask::new(TaskId(0), message(1), 0) };
+        let cancelled = cancel(task, is_withdrawn, 1).unwrap();
+        assert_eq!((cancelled.has_failed(), cancelled.may_have_run), (true, !is_withdrawn));
+        assert_eq!(cancel(cancelled.clone(), false, 1), Some(cancelled));
+    }
+}
+
+#[test]
 fn a_task_that_keeps_crashing_its_worker_backs_off() {
     let (_, mut record) = with(&["a"]);
     for longest in [0, 0, 5, 10, 20, 40, 60, 60] {

@@ -259,8 +259,8 @@ impl<A: Actor> Context<A> {
     ///
     /// # Backpressure
     ///
-    /// An outbox is full when it holds 512 deliveries or 128 KiB of messages. Reminders and incoming deliveries wait only when the outbox is twice
-    /// that size. Even then, the actor takes two kinds of deliveries:
+    /// An outbox is full when it holds 512 deliveries or 128 KiB of messages. At twice that size, a reminder or the outcome of a task waits if its
+    /// handler has been making deliveries, and the later ones wait behind it. The actor then takes only two kinds of deliveries:
     ///
     /// - Those whose handlers have not been making deliveries, such as the answers to a fan-out.
     /// - Those of senders whose own outbox is at least as full, so that actors that deliver in a cycle do not block each other.

@@ -1,7 +1,8 @@
 //! What the workflow does between two messages: it sends deliveries, takes their answers, saves its housekeeping (WD-2) and sets its alarm.
 
 use super::{
-    AWAITS_COMMIT, Builtin, FULL, TICK_QUEUED, WORKFLOW_TICK, Workflow, changes::RESUME_DELAY, message::answer,
+    AWAITS_COMMIT, Builtin, FULL, TICK_QUEUED, WORKFLOW_TICK, Workflow, WorkflowState, changes::RESUME_DELAY,
+    message::answer,
 };
 use crate::{
     clock,
@@ -241,9 +242,14 @@ impl Workflow<'_> {
 
     /// Returns when the next reminder fires or the actor expires, unless these have to wait for something else.
     pub(super) fn next_due(&self) -> Option<UnixMillis> {
-        let record = &self.state.record;
-        let may_run = !record.is_deleting && self.has_room_for_due_work();
-        let due = reminders::next(record).into_iter().chain(record.expires_at()).min();
+        let WorkflowState { record, outbox, .. } = &*self.state;
+        let due = if outbox.pressure() < Pressure::Overfull {
+            reminders::next(record).into_iter().chain(record.expires_at()).min()
+        } else {
+            let first = reminders::first_due(record, UnixMillis::MAX).map(|key| &record.reminders[key]);
+            reminders::next(record).filter(|_| first.is_some_and(|of| outbox.has_room_for_own_work(of.message.type_id)))
+        };
+        let may_run = !record.is_deleting && self.state.has_room_for_rows();
         due.filter(|_| may_run && !self.saves.workflow.has_waiting_reminder())
     }
 
@@ -254,11 +260,9 @@ impl Workflow<'_> {
 
     /// Returns whether the handler for a task's outcome can run.
     pub(super) fn has_task_outcome(&self) -> bool {
-        self.state.tasks.has_outcome() && self.has_room_for_due_work()
-    }
-
-    fn has_room_for_due_work(&self) -> bool {
-        self.state.outbox.pressure() < Pressure::Overfull && self.state.has_room_for_rows()
+        let has_room =
+            |message_type| self.state.outbox.has_room_for_own_work(message_type) && self.state.has_room_for_rows();
+        self.next_outcome_type().is_some_and(has_room)
     }
 
     /// Queues a tick if work is due, and sets the alarm for the next work.

@@ -224,6 +224,7 @@ impl Workflow<'_> {
         {
             Ok(mut envelope) => {
                 envelope.origin = message::origin(self.name(), Arc::new(Unreported));
+                self.state.outbox.note_handler(Some(reminder.message.type_id));
                 self.manage(Job::Reminder { key, reminder, before });
                 Some(envelope)
             }

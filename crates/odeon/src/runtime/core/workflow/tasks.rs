@@ -252,12 +252,14 @@ impl Workflow<'_> {
 
     /// Removes the next task that has an outcome, and returns the message for the handler.
     pub(crate) fn begin_task_outcome(&mut self, before: Option<Box<Checkpoint>>) -> Option<Envelope> {
+        let message_type = self.next_outcome_type();
         let state = &mut *self.state;
         let ended = state.tasks.take_outcome(&mut state.record)?;
         match self.decode_outcome(&ended) {
             Ok(mut envelope) => {
                 envelope.origin = message::origin(self.name(), Arc::new(Unreported));
                 self.note_use();
+                self.state.outbox.note_handler(message_type);
                 self.manage(Job::Task { ended: Box::new(ended), before });
                 Some(envelope)
             }
@@ -331,24 +333,10 @@ impl Workflow<'_> {
             return Ok(());
         }
         let is_withdrawn = self.state.task_attempts.get(key).is_some_and(Attempt::withdraw);
-        let mut task = self.state.remove_task(key).ok_or_else(|| self.unknown_task(key))?;
-        let has_failed = task.has_failed();
-        // A failure that only waits for its turn stays, so that a repeated request does not take it from its handler.
-        let is_postponed = task.retry_at.is_some() && (task.delays > 0 || task.crashes > 0);
-        let is_unhandled = has_failed && is_postponed || !self.takes_failed_tasks();
-        if !has_failed {
-            let error = "an operator has cancelled the task".to_owned();
-            task.may_have_run |= task.retry_at.is_none() && !is_withdrawn;
-            task.error = Some(error.clone());
-            task.outcome = Some(TaskOutcome::Failed(error));
-        }
-        task.delays = 0;
-        task.crashes = 0;
-        if !is_unhandled {
-            self.state
-                .record
-                .tasks
-                .insert(key.clone(), StoredTask { retry_at: Some(self.head.system.clock.now()), ..task });
+        let task = self.state.remove_task(key).ok_or_else(|| self.unknown_task(key))?;
+        let cancelled = tasks::cancel(task, is_withdrawn, self.head.system.clock.now());
+        if let Some(task) = cancelled.filter(|_| self.takes_failed_tasks()) {
+            self.state.record.tasks.insert(key.clone(), task);
         }
         Ok(())
     }
