@@ -18,6 +18,10 @@ from ._methods import Method, is_async
 
 _ITEMS_PER_TURN = 64
 """A generator that never awaits lets other tasks run after this many items."""
+_INTERRUPTED = (
+    "the generator was interrupted, for example by an `asyncio.timeout` that has expired during a `yield`. "
+    "Keep `yield` outside such a block"
+)
 
 
 def streaming(handler: Method, options: ActorOptions) -> Method:
@@ -92,11 +96,15 @@ class _Production:
                 await self._send_all(each)
         except (Exception, SystemExit) as error:
             failure = self._report(error)
+        except asyncio.CancelledError:
+            if self._task.cancelling():
+                raise
+            return self._producer.end(self._report(RuntimeError(_INTERRUPTED)))
         await self._held.flush()
         try:
             await self._committed()
         except Error as error:
-            failure = self._report(error)
+            failure = self._report_unsaved(error)
         self._producer.end(failure)
 
     def _report(self, error: BaseException) -> str:
@@ -106,6 +114,11 @@ class _Production:
             actor = self._context.label()
             logging.getLogger("odeon").error("%s: a stream failed", actor, exc_info=error, extra={"actor": actor})
         return _raised.text_of(error, declared)
+
+    def _report_unsaved(self, error: Error) -> str:
+        self._report(error)
+        # The consumer's error begins with the actor anyway.
+        return _raised.plain(str(error).split(f"{self._context.label()}: ", 1)[-1])
 
     async def _send_all(self, items: AsyncIterable[object]) -> None:
         count = 0
@@ -124,9 +137,9 @@ class _Production:
     async def _send_when_saved(self, batch: Batch) -> None:
         try:
             await batch.saved()
-        except Exception as error:
+        except Error as error:
             # The generator may be waiting for something else, so it would not notice.
-            self._producer.end(self._report(error))
+            self._producer.end(self._report_unsaved(error))
             self._task.cancel()
             raise asyncio.CancelledError from error
         await self._send(batch.items)

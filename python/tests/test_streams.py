@@ -48,6 +48,17 @@ class Counter(odeon.Actor, name="counter"):
         self._resumed.set()
 
 
+class Hurried(odeon.Actor, name="hurried"):
+    async def count(self, count: Count):
+        async with asyncio.timeout(0.05):
+            for number in range(count.to):
+                yield number
+
+
+class DurableHurried(Hurried, name="durable-hurried", durable=True):
+    pass
+
+
 class DurableCounter(Counter, name="durable", durable="always"):
     pass
 
@@ -137,6 +148,7 @@ async def test_no_item_shows_a_change_that_is_undone(system, turns):
             items.append(item)
     except odeon.Handler as error:
         assert "undone" in str(error)
+        assert str(error).count("looker/1") == 1
     assert set(items) == {0}
 
 
@@ -156,3 +168,16 @@ async def test_an_item_follows_its_save_and_an_interrupted_stream_fails(system, 
     with pytest.raises(odeon.ActorStopped, match="before the stream was complete"):
         await anext(stream)
     assert (await counter.ask(Progress()))[0] == 3
+
+
+@pytest.mark.parametrize("actor", [Hurried, DurableHurried])
+async def test_a_timeout_around_a_yield_is_named_as_the_cause(system, actor, caplog):
+    stream = await system.named(actor, 1).ask(Count(10**9))
+    async with asyncio.timeout(30):
+        while "a stream failed" not in caplog.text:
+            await asyncio.sleep(0.005)
+    items = []
+    with pytest.raises(odeon.Handler, match=r"asyncio\.timeout"):
+        async for item in stream:
+            items.append(item)
+    assert items == list(range(len(items)))

@@ -8,7 +8,7 @@ use crate::{Failure, Reason, access::NOT_PERMITTED, control::Refusal, rollout::K
 /// The words before the name of the owner in [`FailureDetail::TypeOwned`].
 pub const TYPE_OWNED: &str = "belongs to the deployment ";
 /// The words after the name of the producer in [`FailureDetail::StreamInterrupted`].
-pub const STREAM_INTERRUPTED: &str = "stopped or moved before the stream was complete";
+pub const STREAM_INTERRUPTED: &str = "stopped, restarted or moved before the stream was complete";
 
 /// The words before the message of a panic, in the errors that a workflow record stores.
 const PANICKED: &str = "panicked: ";
@@ -107,7 +107,11 @@ mod tests {
 
     /// Texts that agents and workers send. They are spelled out, so that a changed constant fails the test.
     const GOLDEN: [(Reason, &str, FailureDetail<'_>); 7] = [
-        (Reason::ActorStopped, "shop.feed/a stopped or moved before the stream was complete", StreamInterrupted),
+        (
+            Reason::ActorStopped,
+            "shop.feed/a stopped, restarted or moved before the stream was complete",
+            StreamInterrupted,
+        ),
         (
             Reason::Unsupported,
             "this command works only on the agent's own host, so a remote call is not permitted",
