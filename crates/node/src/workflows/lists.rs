@@ -72,8 +72,9 @@ impl Workflows {
         type_name: Option<String>,
         after: Option<String>,
     ) -> Result<Page<ReminderRow>, Refusal> {
+        let position = Position::parse(after, self.now())?;
         let mut page =
-            self.rows(type_name, after, UnixMillis::MAX, Some(KeyedKind::Reminder), ReminderRow::all).await?;
+            self.rows(type_name, position, UnixMillis::MAX, Some(KeyedKind::Reminder), ReminderRow::all).await?;
         page.items.sort_by(|one, other| (one.due, &one.name).cmp(&(other.due, &other.name)));
         let now = self.now();
         let overdue = page.items.iter_mut().filter(|row| row.due < now).map(|row| (&*row.name, &mut row.error));
@@ -82,12 +83,13 @@ impl Workflows {
     }
 
     pub(crate) async fn deliveries(self, stuck: bool, after: Option<String>) -> Result<Page<DeliveryRow>, Refusal> {
-        let now = self.now();
+        let position = Position::parse(after, self.now())?;
+        let now = position.began;
         let rows = |name: &str, record: &WorkflowRecord| {
             DeliveryRow::all(name, record, now).filter(|row| !stuck || row.is_stuck()).collect()
         };
         let mut page =
-            self.rows(None, after, workflow::after(self.latest_time(), OUTBOX_DUE_WITHIN), None, rows).await?;
+            self.rows(None, position, workflow::after(self.latest_time(), OUTBOX_DUE_WITHIN), None, rows).await?;
         let open = page.items.iter_mut().filter(|row| !row.rejected);
         self.add_wake_errors(open.map(|row| (&*row.sender, &mut row.error)).collect()).await;
         Ok(page)
@@ -98,10 +100,17 @@ impl Workflows {
         type_name: Option<String>,
         after: Option<String>,
     ) -> Result<Page<TaskRow>, Refusal> {
-        let now = self.now();
+        let position = Position::parse(after, self.now())?;
+        let now = position.began;
         let rows = |name: &str, record: &WorkflowRecord| TaskRow::all(name, record, now);
         let mut page = self
-            .rows(type_name, after, workflow::after(self.latest_time(), TASK_DUE_WITHIN), Some(KeyedKind::Task), rows)
+            .rows(
+                type_name,
+                position,
+                workflow::after(self.latest_time(), TASK_DUE_WITHIN),
+                Some(KeyedKind::Task),
+                rows,
+            )
             .await?;
         self.add_wake_errors(page.items.iter_mut().map(|row| (&*row.name, &mut row.error)).collect()).await;
         Ok(page)
@@ -126,7 +135,10 @@ impl Workflows {
                 .chain((has_own || has_hook || has_outcome).then(|| name.to_owned()))
                 .collect()
         };
-        self.rows(None, None, UnixMillis::MAX, None, poisoned).await.map(|page| page.items).unwrap_or_default()
+        self.rows(None, Position::default(), UnixMillis::MAX, None, poisoned)
+            .await
+            .map(|page| page.items)
+            .unwrap_or_default()
     }
 
     /// Replaces the stored errors of actors that cannot run, because such an actor cannot save why.
@@ -142,12 +154,11 @@ impl Workflows {
     async fn rows<T>(
         &self,
         type_name: Option<String>,
-        after: Option<String>,
+        mut position: Position,
         until: UnixMillis,
         in_tables: Option<KeyedKind>,
         rows_of: impl Fn(&str, &WorkflowRecord) -> Vec<T>,
     ) -> Result<Page<T>, Refusal> {
-        let mut position = after.as_deref().map(Position::parse).transpose()?.unwrap_or_default();
         let mut rows = Vec::new();
         if position.tables.is_empty() {
             rows = self.rows_in_records(type_name, &mut position, until, in_tables, &rows_of).await?;
@@ -220,6 +231,8 @@ impl Workflows {
 /// Where a list continues.
 #[derive(Default, Serialize, Deserialize)]
 struct Position {
+    /// When the first page was read. All pages count their ages from then, so that their rows can be sorted together.
+    began: UnixMillis,
     /// The actors whose tables come next.
     tables: VecDeque<Arc<str>>,
     /// The last key that was listed from the first of them.
@@ -229,8 +242,9 @@ struct Position {
 }
 
 impl Position {
-    fn parse(position: &str) -> Result<Self, Refusal> {
-        serde_json::from_str(position).map_err(|_| {
+    fn parse(after: Option<String>, now: UnixMillis) -> Result<Self, Refusal> {
+        let Some(position) = after else { return Ok(Self { began: now, ..Self::default() }) };
+        serde_json::from_str(&position).map_err(|_| {
             Refusal::new(Reason::Protocol, format!("after={position:?} is not the `next` of a page of this list"))
         })
     }
