@@ -156,7 +156,7 @@ async fn the_warning_about_a_blocked_thread_never_names_the_handler_of_another_a
     let text = std::fs::read_to_string(log.path()).unwrap();
     let warnings = text.lines().filter(|line| line.contains("test.dawdler"));
     let handlers: BTreeSet<_> = warnings.filter_map(|line| Some(line.split_once("handler=")?.1)).collect();
-    assert_eq!(handlers, ["\"a lifecycle hook\"", "\"local_threads.BlockLater\""].into(), "{text}");
+    assert_eq!(handlers, ["\"a hook or a save\"", "\"local_threads.BlockLater\""].into(), "{text}");
 }
 
 /// How often a thread of this process has been put on a core.

@@ -3,7 +3,8 @@
 use super::{Effects, enqueue};
 use odeon_cluster::names::NameEvent;
 use odeon_protocol::{
-    NodeId,
+    NodeId, Reason,
+    control::Refusal,
     peer::{Adoption, PeerReply, PeerRequest},
 };
 use odeon_sys::clock::now;
@@ -37,7 +38,10 @@ impl Offers {
                 Box::new(move |controller, answer| {
                     let refused = match answer {
                         Ok(PeerReply::Adopted { refused }) => {
-                            for (name, why) in &refused {
+                            // A host that is stopping or draining has not tried to start them.
+                            let has_failed =
+                                |why: &Refusal| !matches!(why.reason, Reason::Unreachable | Reason::NoHost);
+                            for (name, why) in refused.iter().filter(|(_, why)| has_failed(why)) {
                                 warn!(
                                     name = &**name,
                                     host = controller.parts.convention.host_name(to),

@@ -100,7 +100,7 @@ impl Scheduler {
         self.blocked.fetch_add(1, Ordering::SeqCst);
         self.blocking_seen.fetch_add(1, Ordering::Relaxed);
         let actor = self.label.get().and_then(|label| label(serial)).unwrap_or_else(|| format!("actor {serial}"));
-        let message = message.map_or("a lifecycle hook", |table| table.name);
+        let message = message.map_or("a hook or a save", |table| table.name);
         if self.event_loop.is_some() {
             return self.warn_of_blocked_loop(&actor, message);
         }
