@@ -84,8 +84,14 @@ pub(crate) fn write_short_lived<T: Serialize>(codec: Codec, value: &T) -> Result
 
 /// Appends a value to `bytes`.
 pub(crate) fn postcard<T: Serialize + ?Sized>(value: &T, mut bytes: Vec<u8>) -> postcard::Result<Vec<u8>> {
-    serialize_with_flavor(value, UpTo { bytes: &mut bytes, most: usize::MAX })?;
+    append_postcard(value, &mut bytes)?;
     Ok(bytes)
+}
+
+/// Does the same in place. Moving the buffer would cost more than writing a number.
+#[inline]
+pub(crate) fn append_postcard<T: Serialize + ?Sized>(value: &T, bytes: &mut Vec<u8>) -> postcard::Result<()> {
+    serialize_with_flavor(value, UpTo { bytes, most: usize::MAX })
 }
 
 thread_local! {

@@ -16,12 +16,17 @@ use pyo3::{
 use serde::Deserialize;
 use std::{fmt::Display, sync::Arc};
 
+/// Dicts share at most this many of their first keys.
+const SHARED_KEYS_MAX: usize = 64;
+
 pub(super) struct Decoder<'a, 'py> {
     pub(super) py: Python<'py>,
     pub(super) from: Postcard<'a>,
     pub(super) connection: Option<&'a Arc<Connection>>,
     /// It is set for a state that has notes.
     pub(super) restorer: Option<Restorer<'py>>,
+    /// The latest key at each position of a dict. The dicts in a list usually have the same ones, and share them as they do after `json.loads`.
+    pub(super) keys: Vec<(&'a str, Bound<'py, PyAny>)>,
 }
 
 impl<'a, 'py> Decoder<'a, 'py> {
@@ -82,7 +87,9 @@ impl<'a, 'py> Decoder<'a, 'py> {
             }
             Kind::Map(entry) => {
                 let dict = PyDict::new(py);
-                (0..self.length()?).try_for_each(|_| dict.set_item(self.value(&entry.0)?, self.value(&entry.1)?))?;
+                for position in 0..self.length()? {
+                    dict.set_item(self.key(&entry.0, position)?, self.value(&entry.1)?)?;
+                }
                 Ok(dict.into_any())
             }
             Kind::Tuple(items) => {
@@ -99,6 +106,22 @@ impl<'a, 'py> Decoder<'a, 'py> {
             }
             Kind::Converted { inner, restore, .. } => restore.bind(py).call1((self.read(inner)?,)),
         }
+    }
+
+    fn key(&mut self, node: &Node, position: usize) -> PyResult<Bound<'py, PyAny>> {
+        if !matches!(node.kind, Kind::Plain(Plain::Text)) || self.restorer.is_some() || position >= SHARED_KEYS_MAX {
+            return self.value(node);
+        }
+        let text = self.next::<&str>()?;
+        if let Some((_, key)) = self.keys.get(position).filter(|(latest, _)| *latest == text) {
+            return Ok(key.clone());
+        }
+        let key = text.into_bound_py_any(self.py)?;
+        match self.keys.get_mut(position) {
+            Some(latest) => *latest = (text, key.clone()),
+            None => self.keys.push((text, key.clone())),
+        }
+        Ok(key)
     }
 
     pub(super) fn field(&mut self, name: impl Display, node: &Node) -> PyResult<Bound<'py, PyAny>> {

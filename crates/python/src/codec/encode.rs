@@ -158,7 +158,7 @@ impl Node {
                 records[index].each_field(value, |node, field| node.encode(field, out, observer))?;
             }
             Kind::Model(model) => model.write(value, out, observer, |_| {})?,
-            Kind::Converted { is_json: true, .. } if let Some(text) = free_form::write(value) => put_bytes(out, &text),
+            Kind::Converted { is_json: true, .. } if free_form::write(value, out) => {}
             Kind::Converted { inner, simplify, .. } => {
                 inner.write(&simplify.bind(value.py()).call1((value,))?, out, observer)?
             }

@@ -2,6 +2,7 @@
 //!
 //! That module handles all other values, because it defines what becomes of subclasses, other keys and large integers.
 
+use odeon::dynamic::put;
 use pyo3::{
     IntoPyObjectExt,
     prelude::*,
@@ -15,9 +16,18 @@ const DEPTH_MAX: u8 = 64;
 /// Python writes the other numbers with an exponent.
 const POSITIONAL: std::ops::Range<f64> = 1e-4..1e16;
 
-/// Returns the text of a value that consists only of JSON's own classes.
-pub(super) fn write(value: &Bound<'_, PyAny>) -> Option<Vec<u8>> {
-    serde_json::to_vec(&Common { value: value.clone(), depth: 0 }).ok()
+/// Appends the text of a value, after its length. Returns `false` unless the value consists only of JSON's own classes.
+pub(super) fn write(value: &Bound<'_, PyAny>, out: &mut Vec<u8>) -> bool {
+    let start = out.len();
+    if serde_json::to_writer(&mut *out, &Common { value: value.clone(), depth: 0 }).is_err() {
+        out.truncate(start);
+        return false;
+    }
+    let end = out.len();
+    put(out, &(end - start));
+    let length_bytes = out.len() - end;
+    out[start..].rotate_right(length_bytes);
+    true
 }
 
 /// Returns the value of a text, unless it is an array, an object or an unusual number.

@@ -216,15 +216,15 @@ impl Codec {
         restorer: Option<Restorer<'py>>,
     ) -> PyResult<Bound<'py, PyAny>> {
         heap::expect(bytes.len());
-        decode::Decoder { py, from: Postcard::from_bytes(bytes), connection, restorer }.whole(self.node).map_err(
-            |why| {
+        decode::Decoder { py, from: Postcard::from_bytes(bytes), connection, restorer, keys: Vec::new() }
+            .whole(self.node)
+            .map_err(|why| {
                 // Only the caller of an ask sees this flag, and then the value is the reply.
                 exception(odeon::Error::Decode {
                     text: format!("{} cannot be read: {why}", self.ty.name),
                     may_have_run: true,
                 })
-            },
-        )
+            })
     }
 }
 

@@ -46,7 +46,7 @@ use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::{
     any::{Any, TypeId},
     fmt::Display,
-    mem, ptr,
+    ptr,
 };
 
 /// Appends a value as postcard.
@@ -56,7 +56,7 @@ use std::{
 /// Panics if the value cannot be serialized, so use it only for simple types.
 #[inline]
 pub fn put<T: Serialize + ?Sized>(out: &mut Vec<u8>, value: &T) {
-    *out = wire::postcard(value, mem::take(out)).expect("a simple type can be serialized");
+    wire::append_postcard(value, out).expect("a simple type can be serialized");
 }
 
 /// The type of a message, a reply, arguments or a state.

@@ -57,6 +57,22 @@ impl<'de> DeserializeSeed<'de> for &Field {
 /// Appends the next value, which has this type.
 struct Append<'a>(&'a Type, &'a mut Vec<u8>);
 
+/// Appends a text without allocating it.
+struct AppendText<'a>(&'a mut Vec<u8>);
+
+impl Visitor<'_> for AppendText<'_> {
+    type Value = ();
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a string")
+    }
+
+    fn visit_str<E>(self, text: &str) -> Result<(), E> {
+        put(self.0, text);
+        Ok(())
+    }
+}
+
 fn copy<'de, T: Deserialize<'de> + Serialize, D: Deserializer<'de>>(
     from: D,
     out: &mut Vec<u8>,
@@ -92,7 +108,8 @@ impl Append<'_> {
         match self.0 {
             ty if ty.is_unit() => <()>::deserialize(from),
             // Parsing it would sort its keys and round its large numbers.
-            Type::Plain(Plain::Json) if !from.is_human_readable() => copy::<String, _>(from, self.1),
+            Type::Plain(Plain::Json) if !from.is_human_readable() => from.deserialize_str(AppendText(self.1)),
+            Type::Plain(Plain::Text) => from.deserialize_str(AppendText(self.1)),
             Type::Plain(Plain::Json) => exact_json(from).map(|(text, _)| put(self.1, &text)),
             Type::Plain(plain) | Type::Restricted(plain, _) => with_plain!(plain, copy(from, self.1)),
             // A value that Python cannot represent is the sender's mistake, so it must not look like a failed handler.
