@@ -43,6 +43,9 @@ pub(super) use review::TypeReviews;
 use std::{collections::HashMap, future::ready, mem, ops::Bound, path::Path, sync::Arc};
 use tokio::sync::oneshot;
 
+/// A list requests this many states at once from the folder's thread. Each can have a mebibyte.
+const READS_AT_ONCE: usize = 64;
+
 #[derive(Clone, Default)]
 pub(super) struct LocalStates(Arc<Mutex<Store>>);
 
@@ -216,16 +219,24 @@ impl LocalStates {
     pub(super) async fn read_page(&self, type_name: &str, keys: Page<String>) -> Page<ListedState> {
         let mut page = Page { next: keys.next, ..Page::whole(Vec::new()) };
         let mut bytes = 0;
-        for key in keys.items {
-            let name = format!("{type_name}/{key}");
-            let Some(state) = self.read(name.as_str().into()).await.transpose() else { continue };
-            bytes += state.as_ref().map_or(0, |state| state.0.len());
-            page.items.push(state.map(|state| (key, state)).map_err(|why| Refusal::new(Reason::Decode, why.text)));
-            if bytes >= STATE_PAGE_BYTES {
-                return Page { next: Some(name), ..page };
+        let name_of = |key: &str| format!("{type_name}/{key}");
+        let mut unread = keys.items.into_iter().map(|key| (self.read(name_of(&key).into()), key));
+        loop {
+            // The number grows with the page, so that few large states are read beyond its end.
+            let reads = Vec::from_iter(unread.by_ref().take(page.items.len().clamp(1, READS_AT_ONCE)));
+            if reads.is_empty() {
+                return page;
+            }
+            for (read, key) in reads {
+                let Some(state) = read.await.transpose() else { continue };
+                bytes += state.as_ref().map_or(0, |state| state.0.len());
+                let end = (bytes >= STATE_PAGE_BYTES).then(|| name_of(&key));
+                page.items.push(state.map(|state| (key, state)).map_err(|why| Refusal::new(Reason::Decode, why.text)));
+                if end.is_some() {
+                    return Page { next: end, ..page };
+                }
             }
         }
-        page
     }
 
     /// Stores how a new instance was created and reads its state. The saves of earlier instances are refused from now on.
