@@ -12,8 +12,9 @@ use serde::Deserialize;
 use std::{collections::BTreeSet, io, path::PathBuf, time::Duration};
 use tokio::{process::Command, time::sleep};
 
-/// Files have to stay unchanged for one interval, because editors and Git write in several steps.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// Files have to stay unchanged for this long, because editors and Git write in several steps.
+const QUIET_TIME: Duration = Duration::from_millis(100);
 
 /// The reason why a change is not running.
 #[derive(Debug, thiserror::Error)]
@@ -50,8 +51,6 @@ struct Watched {
     program: Program,
     /// The program's own root, followed by the folders of its local dependencies.
     roots: Vec<PathBuf>,
-    /// The sources at the previous poll.
-    polled: Snapshot,
     /// The sources at the start of the last attempt to deploy.
     attempted: Snapshot,
     attempts: u64,
@@ -63,15 +62,13 @@ struct Watched {
 impl Watched {
     fn new(program: Program) -> Self {
         let roots = vec![program.root().to_owned()];
-        let polled = Snapshot::of(&roots);
-        if polled.is_truncated {
+        if Snapshot::of(&roots).is_truncated {
             let folder = program.root().display();
             output::note(format!("{folder} has over {ENTRIES_MAX} files, so some changes will not be noticed"));
         }
         Self {
             program,
             roots,
-            polled,
             attempted: Snapshot::default(),
             attempts: 0,
             has_reported_waiting: false,
@@ -80,8 +77,12 @@ impl Watched {
     }
 
     async fn poll(&mut self, hosts: u8) {
-        let sources = std::mem::replace(&mut self.polled, Snapshot::of(&self.roots));
-        let Some(changed) = sources.difference(&self.attempted).filter(|_| sources == self.polled) else { return };
+        let sources = Snapshot::of(&self.roots);
+        let Some(changed) = sources.difference(&self.attempted) else { return };
+        sleep(QUIET_TIME).await;
+        if Snapshot::of(&self.roots) != sources {
+            return;
+        }
         let name = self.program.name.clone();
         let agents = running_agents(hosts).await;
         let Some((host, agent)) = agents.first().filter(|_| agents.len() * 2 > usize::from(hosts.min(3))) else {
