@@ -18,8 +18,8 @@ from typing import Any
 
 import pydantic
 
-from growth_actors import Begin, Count, Counts, Doze, Fill, Finished, Hall, Line, Order, Pay, Shelf, Work, line
-from growth_interfaces import CommandLine, Http, Interface, interfaces, processor_seconds
+from growth_actors import Begin, Count, Counts, Doze, Fill, Finished, Hall, Line, Order, Pay, Shelf, Size, Work, line
+from growth_interfaces import CommandLine, Http, Interface, interfaces, processor_seconds, reloading
 from odeon.testing import TestSystem
 
 PER_MESSAGE = 20_000
@@ -110,7 +110,7 @@ async def wake(field: Any, by: Interface, size: int, meter: Meter) -> None:
         by.system.named(Shelf, shelf).stop()
         await asyncio.sleep(0.2)
         with meter.measuring(size):
-            await by.ask(Shelf, shelf, Pay())
+            assert await by.ask(Shelf, shelf, Size()) == size
     meter.compare("json.loads", partial(json.loads, json.dumps([*map(line, range(size))])), size)
 
 
@@ -180,8 +180,10 @@ async def in_test_system(is_tick: bool, _: Interface, size: int, meter: Meter) -
         await system.named(Shelf, "a").ask(Fill("dicts", 0 if is_tick else size))
         for key in range(size if is_tick else 0):
             await system.named(Hall, key).ask(Pay())
-        with meter.measuring(20 if is_tick else 20 * size):
-            for _turn in range(20):
+        # The first tick checks each actor that has had a message.
+        await system.advance(0.01)
+        with meter.measuring(CHANGES if is_tick else CHANGES * size):
+            for _turn in range(CHANGES):
                 await (system.advance(0.01) if is_tick else system.named(Shelf, "a").ask(Pay()))
 
 
@@ -201,6 +203,18 @@ async def list_states(by: Interface, size: int, meter: Meter) -> None:
     meter.reference = f"{meter.seconds / meter.items / (listing.seconds / count):.1f} times keys"
 
 
+async def reload(_: Interface, size: int, meter: Meter) -> None:
+    """The size is the number of the project's modules, and one line changes."""
+    with reloading(size) as project:
+        actors, stored, began = project.sources / "actors.py", project.stored_bytes(), time.monotonic()
+        with meter.measuring(size):
+            actors.write_text(actors.read_text().replace("+= add.by", "= -add.by"))
+            while project.add() > 0:
+                await asyncio.sleep(0.02)
+        seconds = time.monotonic() - began
+        meter.reference = f"answers after {seconds:.2f} s, {(project.stored_bytes() - stored) / 1e6:.2f} MB"
+
+
 @dataclass
 class Row:
     feature: str
@@ -212,11 +226,12 @@ class Row:
 
 
 PYTHON = ("standalone", "python")
+CLIENTS = (*PYTHON, "remote")
 WORKERS = (*PYTHON, "rust")
-ALL = (*WORKERS, "http", "command")
+ALL = (*WORKERS, "remote", "http", "command")
 ROWS = [
-    Row("states", list_states, 50, PYTHON, repeats=1),
-    Row("keys-beside-others", keys_beside_others, 20, PYTHON, repeats=1),
+    Row("states", list_states, 50, CLIENTS, repeats=1),
+    Row("keys-beside-others", keys_beside_others, 20, CLIENTS, repeats=1),
     Row("reminders", partial(finish, "reminders", 0), 1000, WORKERS),
     Row("overdue-reminders", partial(finish, "reminders", 1), 1000, WORKERS),
     Row("tasks", partial(finish, "tasks", 0), 1000, WORKERS),
@@ -232,10 +247,11 @@ ROWS = [
     Row("enum-members", save_members, 3, PYTHON, repeats=1),
     Row("posted-models", post_models, 100, ("http",)),
     Row("table-rows", insert_rows, 500, PYTHON),
-    Row("stream-items", partial(stream, None), 1000, PYTHON),
+    Row("stream-items", partial(stream, None), 1000, CLIENTS),
     Row("stream-beside-state", partial(stream, 2000), 100, PYTHON, repeats=1),
     Row("steps-beside-state", sleep_beside_state, 100, PYTHON, repeats=1),
-    Row("publications", publish, 100, PYTHON),
+    Row("publications", publish, 100, CLIENTS),
+    Row("reloaded-modules", reload, 2, ("command",), repeats=1),
     Row("test-ticks", partial(in_test_system, True), 100, ("standalone",)),
     Row("test-asks", partial(in_test_system, False), 100, ("standalone",)),
 ]

@@ -107,6 +107,9 @@ class Count(odeon.Message[odeon.Stream[int]]):
     to: int
 
 
+class Size(odeon.Message[int]): ...
+
+
 class Doze(odeon.Message[None]):
     steps: int
 
@@ -136,6 +139,10 @@ class Shelf(odeon.Actor, name="bench.shelf", durable=True):
     def pay(self, _: Pay) -> int:
         self.payments += 1
         return self.payments
+
+    @odeon.reads
+    def size(self, _: Size) -> int:
+        return len(self.dicts) + len(self.models)
 
     def place(self, place: Place) -> int:
         return len(place.order.lines)

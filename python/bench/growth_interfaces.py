@@ -106,6 +106,45 @@ def _agent(workers: list[str]) -> Iterator[tuple[dict[str, str], str]]:
                 dev.terminate()
 
 
+@dataclass
+class Project:
+    """A new Python project that `odeon dev --reload` watches."""
+
+    sources: Path
+    data: Path
+    web: http.client.HTTPConnection
+
+    def add(self) -> Any:
+        self.web.request("POST", "/counters/a", '{"by": 1}', {"content-type": "application/json"})
+        with contextlib.closing(self.web):
+            return json.load(self.web.getresponse())
+
+    def stored_bytes(self) -> int:
+        """Counts the versions that the agent keeps."""
+        return sum(file.stat().st_size for file in self.data.glob("odeon/dev/h1/*/**/*") if file.is_file())
+
+
+@contextlib.contextmanager
+def reloading(modules: int) -> Iterator[Project]:
+    with tempfile.TemporaryDirectory() as folder:
+        root = Path(folder, "shop")
+        subprocess.run([BIN / "odeon", "new", "--python", root], check=True, capture_output=True)
+        for number in range(modules):
+            (root / f"src/shop/module_{number}.py").write_text(f"NUMBERS = {[*range(number, number + 200)]}\n")
+        variables = {"XDG_STATE_HOME": folder, "VIRTUAL_ENV": sys.prefix, "WEB_ADDRESS": "127.0.0.1:0"}
+        command = [str(BIN / "odeon"), "dev", "--hosts=1", "--reload", str(root)]
+        with subprocess.Popen(
+            command, env=os.environ | variables, stdout=subprocess.DEVNULL, stderr=subprocess.PIPE, text=True
+        ) as dev:
+            try:
+                assert dev.stderr
+                address = next(line.split()[-1] for line in dev.stderr if "web listens on" in line)
+                yield Project(root / "src/shop", Path(folder), http.client.HTTPConnection(address))
+            finally:
+                dev.terminate()
+                dev.communicate()
+
+
 @contextlib.asynccontextmanager
 async def interfaces() -> AsyncIterator[list[Interface]]:
     """The hall in Rust is measured if the program `probe` is beside `odeon`."""
@@ -114,12 +153,17 @@ async def interfaces() -> AsyncIterator[list[Interface]]:
     with _agent(workers) as (environment, address), tempfile.TemporaryDirectory() as states:
         client = odeon.connect(environment["ODEON_AGENT"])
         connection = http.client.HTTPConnection(address.removeprefix("http://"))
+        command = CommandLine("command", client, environment)
+        token = command.run("token", "create", "--role", "admin")["token"]
+        remote = odeon.connect_remote(command.run("hosts")[0]["address"], token)
         async with odeon.local(growth_actors.Hall, growth_actors.Shelf, states=states) as standalone:
             yield [
                 Interface("standalone", standalone),
                 Interface("python", client),
                 Http("http", client, connection, "bench"),
                 *[Http("rust", client, connection, "probe")] * has_rust,
-                CommandLine("command", client, environment),
+                Interface("remote", remote),
+                command,
             ]
+        await remote.stop()
         await client.stop()
