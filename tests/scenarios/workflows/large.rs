@@ -75,35 +75,52 @@ fn written_bytes(agent: &Agent) -> u64 {
     io.lines().find_map(|line| line.strip_prefix("wchar: ")?.parse().ok()).expect("a count")
 }
 
-/// Returns the median latency of a change, and the bytes that a replica writes for each. Keys begin with this number.
-fn measure(convention: &Convention, name: &str, first_key: Option<u64>, changes: u64) -> (Duration, u64) {
+/// Pays once, and returns the latency.
+async fn pay(admin: &Admin, name: &str, key_number: Option<u64>) -> Duration {
+    let hall = name.parse().expect("a name");
+    let began = Instant::now();
+    let reply = match key_number {
+        Some(number) => admin.ask_json_with_key(&hall, &key(number), "Pay", "null", TIMEOUT).await,
+        None => admin.ask_json(&hall, "Pay", "null", TIMEOUT).await,
+    };
+    reply.expect("a reply");
+    began.elapsed()
+}
+
+/// Returns the bytes that a replica writes for each change. Keys begin with this number.
+fn bytes_of_a_change(convention: &Convention, name: &str, first_key: Option<u64>, changes: u64) -> u64 {
     let [h1, _, h3] = &convention.agents[..] else { panic!("three hosts") };
     move_to_first_host(convention, name);
     let before = written_bytes(h3);
-    let mut latencies = Vec::new();
     runtime().block_on(async {
         let admin = connect(h1).await;
-        let hall = name.parse().expect("a name");
         for number in 0..changes {
-            let began = Instant::now();
-            let reply = match first_key {
-                Some(first) => admin.ask_json_with_key(&hall, &key(first + number), "Pay", "null", TIMEOUT).await,
-                None => admin.ask_json(&hall, "Pay", "null", TIMEOUT).await,
-            };
-            reply.expect("a reply");
-            latencies.push(began.elapsed());
+            pay(&admin, name, first_key.map(|first| first + number)).await;
         }
     });
-    latencies.sort_unstable();
-    (latencies[latencies.len() / 2], (written_bytes(h3) - before) / changes)
+    (written_bytes(h3) - before) / changes
+}
+
+/// Returns the median latencies of changes of the empty hall and of the large one. They alternate, because the disk's speed varies.
+fn latencies(convention: &Convention, first_key: Option<u64>, changes: u64) -> [Duration; 2] {
+    let mut latencies = [Vec::new(), Vec::new()];
+    runtime().block_on(async {
+        let admin = connect(&convention.agents[0]).await;
+        for number in 0..changes {
+            latencies[0].push(pay(&admin, EMPTY_HALL, None).await);
+            latencies[1].push(pay(&admin, HALL, first_key.map(|first| first + number)).await);
+        }
+    });
+    latencies.map(|mut all| *all.select_nth_unstable(changes as usize / 2).1)
 }
 
 fn compare(convention: &Convention, beside: &str, first_key: Option<u64>, changes: u64) {
     if changes == 0 {
         return;
     }
-    let (usual, usual_bytes) = measure(convention, EMPTY_HALL, None, changes);
-    let (latency, bytes) = measure(convention, HALL, first_key, changes);
+    let usual_bytes = bytes_of_a_change(convention, EMPTY_HALL, None, changes);
+    let bytes = bytes_of_a_change(convention, HALL, first_key, changes);
+    let [usual, latency] = latencies(convention, first_key.map(|first| first + changes), changes);
     println!("a change beside {beside}: p50 {latency:.2?} and {bytes} bytes, instead of {usual:.2?} and {usual_bytes}");
     assert!(bytes <= usual_bytes + if first_key.is_some() { 60_000 } else { 10_000 });
 }
@@ -158,7 +175,7 @@ fn everything_happens_once(Sizes { work: count, keys, seconds, changes }: Sizes)
     let began = Instant::now();
     assert_eq!(pay_with_keys(&convention.agents[1], keys), replies);
     println!("their repeats took {:.2?}", began.elapsed());
-    assert_eq!(read(&convention.agents[1], HALL, "Counts")["payments"], count + 4 * changes);
+    assert_eq!(read(&convention.agents[1], HALL, "Counts")["payments"], count + 8 * changes);
 }
 
 #[test]
@@ -174,5 +191,5 @@ fn thousands_of_reminders_tasks_and_keys_of_one_actor_take_effect_once_through_k
 #[test]
 #[ignore = "long: .ci/long workflows"]
 fn a_hundred_thousand_reminders_and_tasks_and_a_million_keys_take_effect_once_through_kills() {
-    everything_happens_once(Sizes { work: 100_000, keys: 0..1_000_000, seconds: 15, changes: 2000 });
+    everything_happens_once(Sizes { work: 100_000, keys: 0..1_000_000, seconds: 25, changes: 2000 });
 }
