@@ -144,6 +144,10 @@ pub(super) struct TellGated {
     pub(super) count: u64,
 }
 #[message]
+pub(super) struct ForwardGated {
+    pub(super) numbers: Vec<u64>,
+}
+#[message]
 pub(super) struct TellFail {
     pub(super) to: ActorRef<Recorder>,
 }
@@ -161,6 +165,8 @@ pub(super) struct ForwardDouble {
 /// Sends messages on request, and counts the accepted ones for each test.
 pub(super) struct Teller {
     test: String,
+    /// The gated actor that is named after the test. The reference is kept, so that it caches the instance.
+    gated: Option<ActorRef<Gated>>,
 }
 static ACCEPTED: LazyLock<Mutex<HashMap<String, Arc<AtomicU64>>>> = LazyLock::new(Mutex::default);
 pub(super) fn accepted(test: &str) -> Arc<AtomicU64> {
@@ -169,7 +175,7 @@ pub(super) fn accepted(test: &str) -> Arc<AtomicU64> {
 #[actor("test.teller")]
 impl Teller {
     async fn start(test: String) -> odeon::Result<Self> {
-        Ok(Self { test })
+        Ok(Self { test, gated: None })
     }
     async fn tell_many(&mut self, many: TellMany) -> odeon::Result<u64> {
         for n in many.from..many.from + many.count {
@@ -184,6 +190,13 @@ impl Teller {
             accepted.fetch_add(1, Ordering::SeqCst);
         }
         Ok(())
+    }
+    fn forward_gated(&mut self, many: ForwardGated, ctx: &mut Context<Self>) {
+        let gated = self.gated.get_or_insert_with(|| ctx.system().named(self.test.as_str()));
+        for n in many.numbers {
+            let _: Forwarded = ctx.forward(gated, Record { n });
+        }
+        accepted(&self.test).fetch_add(1, Ordering::SeqCst);
     }
     async fn tell_fail(&mut self, tell: TellFail) -> odeon::Result {
         Ok(tell.to.tell(Fail).await?)

@@ -2,8 +2,8 @@
 
 use super::{
     actors::{
-        AskDouble, BACK, Double, Fail, ForwardDouble, Gated, Hold, Holder, RELEASED, Record, Recorder, Seen, TellFail,
-        TellGated, TellMany, Teller, Wait, WhoAsks, accepted, gate,
+        AskDouble, BACK, Double, Fail, ForwardDouble, ForwardGated, Gated, Hold, Holder, RELEASED, Record, Recorder,
+        Seen, TellFail, TellGated, TellMany, Teller, Wait, WhoAsks, accepted, gate,
     },
     agent::{Agent, until},
     pair::{LONG, pair},
@@ -82,6 +82,25 @@ async fn a_forwarded_ask_is_answered_by_its_final_receiver() {
     let teller = pair.teller("forward").await;
     assert_eq!(teller.ask(ForwardDouble { to: recorder, n: 9 }).await.unwrap(), 18);
     pair.settled().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn forwards_stay_in_order_if_their_reference_has_cached_an_earlier_instance() {
+    let pair = pair().await;
+    pair.agent.place_at(0);
+    gate("cached").add_permits(1000);
+    let gated = pair.one.named::<Gated>("cached");
+    let teller = pair.teller("cached").await;
+    for round in 0..3 {
+        gated.ask(Seen).await.unwrap();
+        pair.settled().await;
+        teller.tell(ForwardGated { numbers: vec![2 * round, 2 * round + 1] }).await.unwrap();
+        until("both are forwarded", || accepted("cached").load(Ordering::SeqCst) > round).await;
+        pair.settled().await;
+        assert_eq!(gated.ask(Seen).await.unwrap(), Vec::from_iter(0..2 * round + 2));
+        gated.stop();
+        until("only the teller is left", || pair.one.stats().actors == 1).await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

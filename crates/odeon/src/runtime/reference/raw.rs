@@ -334,7 +334,7 @@ impl Far {
         {
             return Some(cell.clone());
         }
-        self.system.backend().local(name, None).filter(|found| found.for_all).map(|found| found.cell)
+        self.holder_for_all(name)
     }
 
     #[inline(never)]
@@ -349,35 +349,48 @@ impl Far {
             Some((key, waker)) => (Some(key), Some(waker)),
             None => (None, None),
         };
-        // Try twice, because the cached cell may have stopped and the cell found next may stop too. After that, `Backend` buffers the
-        // message.
-        for _ in 0..2 {
-            let cached = self.cached.read();
-            let Some(cell) = &*cached else {
-                drop(cached);
-                let sender = envelope.origin.local();
-                let found = self.system.backend().local(name, sender);
-                let Some(FoundActor { cell, for_all }) = found else { break };
-                if for_all {
-                    *self.cached.write() = Some(cell);
-                    continue;
-                }
-                match push_cell(&cell, envelope, force, key.as_deref_mut().zip(waker)) {
-                    Ok(()) => return Ok(()),
-                    Err(PushFailure::Kept(kept)) => return Err(kept),
-                    Err(PushFailure::Closed(back)) => envelope = back,
-                }
-                break;
-            };
+        let cached = self.cached.read();
+        let is_cached = cached.is_some();
+        if let Some(cell) = &*cached {
             match push_cell(cell, envelope, force, key.as_deref_mut().zip(waker)) {
                 Ok(()) => return Ok(()),
                 Err(PushFailure::Kept(kept)) => return Err(kept),
                 Err(PushFailure::Closed(back)) => envelope = back,
             }
-            drop(cached);
+        }
+        drop(cached);
+        if is_cached {
             *self.cached.write() = None;
         }
-        send(&self.system, &self.address, envelope, force, waker)
+        if let Some(FoundActor { cell, for_all }) = self.system.backend().local(name, envelope.origin.local()) {
+            if for_all {
+                self.cache_holder(name);
+            }
+            match push_cell(&cell, envelope, force, key.zip(waker)) {
+                Ok(()) => return Ok(()),
+                Err(PushFailure::Kept(kept)) => return Err(kept),
+                Err(PushFailure::Closed(back)) => envelope = back,
+            }
+        }
+        let sent = send(&self.system, &self.address, envelope, force, waker);
+        // The next message must not overtake this one through a cell that was cached meanwhile, possibly by another thread.
+        if self.cached.read().is_some() {
+            *self.cached.write() = None;
+        }
+        sent
+    }
+
+    /// Caches the holder of the name, unless a message is on its way there through the agent.
+    #[cold]
+    fn cache_holder(&self, name: &Arc<str>) {
+        // The lock covers the check, so a thread that sends through the agent after the check finds the cached cell.
+        let mut cached = self.cached.write();
+        *cached = self.holder_for_all(name);
+    }
+
+    /// Returns the local holder of the name if every sender may push to it directly.
+    fn holder_for_all(&self, name: &Arc<str>) -> Option<Arc<dyn AnyCell>> {
+        self.system.backend().local(name, None).filter(|found| found.for_all).map(|found| found.cell)
     }
 }
 
