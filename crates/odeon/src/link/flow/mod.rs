@@ -37,7 +37,7 @@
 //! The barrier stays behind the earlier messages in every queue. Once it has an outcome, wherever that happens, the messages that are
 //! still outstanding are lost. Until then the flow accepts no new messages.
 //!
-//! A barrier may itself be lost with a second receiver, in which case it is sent again. If a barrier finds that the name belongs to a
+//! A barrier may itself be lost with a second receiver or its host, in which case it is sent again. If a barrier finds that the name belongs to a
 //! troupe (pool), it proves nothing. The agent itself reports which messages to a troupe are lost.
 
 mod doubts;

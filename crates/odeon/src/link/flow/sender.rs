@@ -463,7 +463,11 @@ impl<K: Lane> Sending<K> {
         let freed = if flow.large.len() < large { flow.waiting_large.take_all() } else { Vec::new() };
         // A flow with a direct route did not go to a troupe, because the name had a different holder at that time.
         let is_spared = end == SentEnd::Spared && flow.route == FlowRoute::Agent;
-        if let Some(fencing) = flow.take_ended_fence().filter(|_| !is_spared) {
+        if let Some(mut fencing) = flow.take_ended_fence().filter(|_| !is_spared) {
+            if fencing.then.is_empty() && end.may_still_arrive() && flow.key.name().is_some() {
+                // The barrier was lost with a host, which may have returned earlier messages for the name's next holder.
+                fencing.then.push(Via::Agent);
+            }
             if flow.outstanding() > 0 && !fencing.then.is_empty() {
                 // Put the completed barrier back, so that the next one can reuse its number if no other number is free.
                 let then = fencing.then.clone();

@@ -1,3 +1,6 @@
+mod fences;
+mod model;
+
 use super::{receiver::Overrun, *};
 use odeon_protocol::{
     Counts, Reason,
@@ -5,9 +8,7 @@ use odeon_protocol::{
     limits::{FLOW_FIRST_WINDOW, FLOW_LARGE_BYTES, FLOW_WINDOW, FLOWS_MAX},
     ring::Ring,
 };
-use proptest::prelude::*;
 use std::{
-    collections::{HashMap, VecDeque},
     sync::atomic::{AtomicUsize, Ordering},
     task::{Wake, Waker},
 };
@@ -40,9 +41,6 @@ impl<K: Lane> Sending<K> {
         self.end(id, number, 1, SentEnd::Returned { reason: Reason::Full, doubtful: false })
     }
 }
-
-/// The possible outcomes of a message at its receiver.
-const HOW: [MessageEnd; 3] = [MessageEnd::Handled, MessageEnd::Answered, MessageEnd::GivenBack];
 
 macro_rules! alone {
     ($($kind:ty),*) => {
@@ -336,72 +334,6 @@ fn a_draining_sender_waits_only_for_its_own_messages() {
     assert!(sending.has_flow_to("a") && !sending.has_flow_to("b"), "another one's is outstanding");
 }
 
-fn fence_all(sending: &mut Sending<i32>, ways: &[Via]) -> Vec<FlowFence<i32>> {
-    sending.fence_where(|_, _| ways.to_vec())
-}
-
-const GONE: Via = Via::Place(Direct { node: NodeId(1), boot: Boot(1), serial: Serial(7) });
-
-#[test]
-fn messages_still_outstanding_after_a_fence_are_lost() {
-    let mut sending = Sending::new(1, 1);
-    (0..4).for_each(|_| _ = go(sending.send(&1, at(7, 0, 0, 0))));
-    let fences = fence_all(&mut sending, &[GONE]);
-    assert_eq!((fences.len(), fences[0].numbers.sequence, sending.outstanding()), (1, 4, 4));
-    assert_eq!(sending.send(&1, at(7, 0, 0, 0)), SendStep::Wait, "until it is known what is lost");
-    assert_eq!(sending.settled(1, 2, 1).ended, 1, "came back before the fence");
-    let news = sending.settled(1, 4, 1);
-    assert_eq!((counted(news.lost), sending.outstanding()), (Some((1, 3)), 0));
-    assert_eq!(sending.settled(1, 0, 1).ended, 0, "it has had its end");
-    assert!(go(sending.send(&1, AGENT)).opens);
-}
-
-#[test]
-fn fences_take_one_route_at_a_time() {
-    let mut sending = Sending::new(1, 1);
-    (0..2).for_each(|_| _ = go(sending.send(&1, AGENT)));
-    assert_eq!(fence_all(&mut sending, &[Via::Agent, GONE])[0].numbers.route, FlowRoute::Place(at_place(7), 0));
-    let news = sending.settled(1, 2, 1);
-    let fence = news.fence.expect("what waits for the name at this agent is behind it");
-    assert_eq!((fence.numbers.sequence, fence.numbers.route, counted(news.lost)), (3, FlowRoute::Agent, None));
-    sending.settled(1, 1, 1);
-    assert_eq!(counted(sending.settled(1, 3, 1).lost), Some((1, 1)));
-}
-
-#[test]
-fn a_fence_that_finds_a_troupe_proves_no_loss() {
-    let mut sending = Sending::new(1, 1);
-    (0..2).for_each(|_| _ = go(sending.send(&1, AGENT)));
-    assert!(sending.wait(&1, Waker::noop(), 0).is_some());
-    let fence = fence_all(&mut sending, &[Via::Agent])[0].numbers.sequence;
-    let news = sending.end(1, fence, 1, SentEnd::Spared);
-    assert_eq!((counted(news.lost), news.woken.len(), sending.outstanding()), (None, 1, 2));
-    assert_eq!(go(sending.send(&1, AGENT)).sequence, 3, "it takes messages again");
-}
-
-#[test]
-fn a_fence_that_is_lost_is_followed_by_another() {
-    let mut sending = Sending::new(1, 1);
-    go(sending.send(&1, AGENT));
-    sending.widen(1);
-    (1..FLOW_WINDOW).for_each(|_| _ = go(sending.send(&1, AGENT)));
-    let numbers: Vec<_> = (0..100).map(|_| fence_all(&mut sending, &[Via::Agent])[0].numbers.sequence).collect();
-    assert_eq!(numbers[0], FLOW_WINDOW);
-    assert_eq!(numbers[95..], [Ring::BITS - 1; 5], "the last number there is serves again");
-    assert_eq!(counted(sending.settled(1, FLOW_WINDOW, 1).lost), None, "an earlier fence counts no more");
-    assert_eq!(sending.outstanding(), u64::from(FLOW_WINDOW));
-    assert_eq!(counted(sending.settled(1, Ring::BITS - 1, 1).lost), Some((1, FLOW_WINDOW)));
-}
-
-#[test]
-fn a_flow_whose_messages_all_ended_waits_for_no_fence() {
-    let mut sending = Sending::new(1, 1);
-    go(sending.send(&1, AGENT));
-    fence_all(&mut sending, &[GONE]);
-    assert_eq!(counted(sending.settled(1, 0, 1).lost), None);
-    assert_eq!((sending.len(), counted(sending.settled(1, 1, 1).lost)), (0, None));
-}
-
 #[test]
 fn a_lost_link_loses_everything() {
     let mut sending = Sending::new(1, 1);
@@ -465,37 +397,6 @@ fn a_message_is_counted_once_under_its_first_outcome() {
 }
 
 #[test]
-fn fences_are_not_counted() {
-    let mut sending = Sending::new(1, 1);
-    let mut ledger = FlowLedger::default();
-    (0..4).for_each(|sequence| {
-        let _ = go(sending.send(&1, at(7, 0, 0, 0)));
-        ledger.receive(sequence, NO_WISH).unwrap();
-    });
-    // The first barrier is lost. The second one replaces it, and is reported together with messages.
-    let first = fence_all(&mut sending, &[GONE])[0].numbers.sequence;
-    let second = fence_all(&mut sending, &[GONE])[0].numbers.sequence;
-    assert_eq!((first, second), (4, 5));
-    assert_eq!(sending.settled(1, first, 1).ended, 0);
-    ledger.receive_fence(second, HURRY).unwrap();
-    assert_eq!(ledger.counts().waiting, 4);
-    ledger.end(3, MessageEnd::Handled);
-    ledger.end(2, MessageEnd::GivenBack);
-    ledger.end(second, MessageEnd::Handled);
-    let received = ledger.counts();
-    assert_eq!((received.check(), received.taken, received.waiting), (Ok(()), 4, 2));
-    assert_eq!((received.handled, received.given_back), (1, 1));
-    assert_eq!(sending.returned(1, 2).ended, 1);
-    assert_eq!(ledger.take_report(), [(3, 1), (5, 1)]);
-    assert_eq!(sending.settled(1, 3, 1).ended, 1);
-    let news = sending.settled(1, 5, 1);
-    assert_eq!((news.ended, counted(news.lost)), (0, Some((1, 2))), "what is behind the fence is lost");
-    let sent = sending.counts();
-    assert_eq!((sent.check(), sent.accepted, sent.outstanding), (Ok(()), 4, 0));
-    assert_eq!((sent.settled, sent.all_returned(), sent.unsettled), (1, 1, 2));
-}
-
-#[test]
 fn a_message_that_its_receiver_settles_twice_is_counted_once() {
     let mut ledger = FlowLedger::default();
     ledger.receive(0, NO_WISH).unwrap();
@@ -528,136 +429,4 @@ fn numbers_wrap_around() {
         sending.settled(id, first, count);
     }
     assert_eq!((sending.outstanding(), ledger.is_idle()), (0, true));
-}
-
-/// An event in a flow. A message can be sent to one of two receivers (a troupe, or a name that moved), finish there with or without
-/// needing a report, be returned by an agent before it arrives, or be reported.
-#[derive(Clone, Debug)]
-enum Event {
-    Send { to: usize, count: u32 },
-    Deliver { to: usize },
-    GiveBack { to: usize },
-    End { at: usize, pick: usize, ended: MessageEnd },
-    Report { at: usize },
-}
-
-fn events() -> impl Strategy<Value = Vec<Event>> {
-    let event = prop_oneof![
-        7 => (0..2usize).prop_map(|to| Event::Send { to, count: 1 }),
-        1 => (0..2usize, 1..200u32).prop_map(|(to, count)| Event::Send { to, count }),
-        6 => (0..2usize).prop_map(|to| Event::Deliver { to }),
-        1 => (0..2usize).prop_map(|to| Event::GiveBack { to }),
-        6 => (0..2usize, any::<usize>(), 0..3usize).prop_map(|(at, pick, how)| Event::End { at, pick, ended: HOW[how] }),
-        3 => (0..2usize).prop_map(|at| Event::Report { at }),
-    ];
-    proptest::collection::vec(event, 0..3000)
-}
-
-#[derive(Default)]
-struct World {
-    on_the_way: [VecDeque<FlowNumbers>; 2],
-    running: [Vec<FlowNumbers>; 2],
-    ledgers: [HashMap<u32, FlowLedger>; 2],
-    /// The counts of flows that were removed.
-    received: Counts,
-}
-
-impl World {
-    fn apply(&mut self, event: &Event, sending: &mut Sending<u8>) {
-        match *event {
-            Event::Send { to, count } => {
-                for _ in 0..count {
-                    match sending.send(&1, AGENT) {
-                        SendStep::Go(numbers) => self.on_the_way[to].push_back(numbers),
-                        SendStep::Wait => assert!(sending.outstanding() > 0, "who waits waits for something"),
-                        SendStep::TooMany => panic!("there is one flow"),
-                    }
-                }
-            }
-            Event::Deliver { to } => {
-                let Some(numbers) = self.on_the_way[to].pop_front() else { return };
-                let ledger = self.ledgers[to].entry(numbers.flow).or_default();
-                let wishes = Wishes { hurry: numbers.report, wide: numbers.wide };
-                ledger.receive(numbers.sequence, wishes).expect("the sender keeps to its window");
-                self.running[to].push(numbers);
-            }
-            Event::GiveBack { to } => {
-                let Some(numbers) = self.on_the_way[to].pop_front() else { return };
-                sending.returned(numbers.flow, numbers.sequence);
-            }
-            Event::End { at, pick, ended } => {
-                if self.running[at].is_empty() {
-                    return;
-                }
-                let index = pick % self.running[at].len();
-                let numbers = self.running[at].remove(index);
-                match ended {
-                    MessageEnd::Handled => {}
-                    MessageEnd::Answered => _ = sending.settled(numbers.flow, numbers.sequence, 1),
-                    MessageEnd::GivenBack => _ = sending.returned(numbers.flow, numbers.sequence),
-                }
-                let report = self.ledgers[at].get_mut(&numbers.flow).unwrap().end(numbers.sequence, ended);
-                if report == EndReport::Now {
-                    self.report(at, sending);
-                }
-            }
-            Event::Report { at } => self.report(at, sending),
-        }
-        let running = self.running.iter().map(Vec::len).sum::<usize>();
-        let sent = running + self.on_the_way.iter().map(VecDeque::len).sum::<usize>();
-        assert!(sending.outstanding() as usize >= sent, "settled only what has ended");
-        assert!(sending.outstanding() <= u64::from(FLOW_WINDOW));
-        let sent = sending.counts();
-        let received = self.counts();
-        assert_eq!((sent.check(), received.check()), (Ok(()), Ok(())));
-        assert!(sent.settled <= received.handled && sent.all_returned() >= received.given_back);
-    }
-
-    fn report(&mut self, at: usize, sending: &mut Sending<u8>) {
-        let received = &mut self.received;
-        self.ledgers[at].retain(|flow, ledger| {
-            for (first, count) in ledger.take_report() {
-                sending.widen(*flow);
-                sending.settled(*flow, first, count);
-            }
-            if ledger.is_idle() {
-                ledger.move_counts_to(received);
-            }
-            !ledger.is_idle()
-        });
-    }
-
-    /// Returns the combined counts of both receivers.
-    fn counts(&self) -> Counts {
-        let mut counts = self.received.clone();
-        self.ledgers.iter().flat_map(HashMap::values).for_each(|ledger| counts.add(&ledger.counts()));
-        counts
-    }
-}
-
-proptest! {
-    #![proptest_config(ProptestConfig::with_cases(200))]
-    #[test]
-    fn everything_is_settled_once_in_any_order(events in events()) {
-        let mut sending = Sending::new(1, 1);
-        let mut world = World::default();
-        for event in &events {
-            world.apply(event, &mut sending);
-        }
-        for at in 0..2 {
-            while !world.on_the_way[at].is_empty() {
-                world.apply(&Event::Deliver { to: at }, &mut sending);
-            }
-            while !world.running[at].is_empty() {
-                world.apply(&Event::End { at, pick: 0, ended: MessageEnd::Handled }, &mut sending);
-            }
-            world.report(at, &mut sending);
-        }
-        let sent = sending.counts();
-        let received = world.counts();
-        prop_assert_eq!((sent.outstanding, received.waiting), (0, 0));
-        prop_assert_eq!((sent.settled, sent.accepted), (received.handled, received.handled + sent.all_returned()));
-        prop_assert!(sending.flows.is_empty() && sending.ids.is_empty());
-        prop_assert!(world.ledgers.iter().all(HashMap::is_empty));
-    }
 }
