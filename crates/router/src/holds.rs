@@ -2,6 +2,8 @@
 //!
 //! - **H-1.** The order within each flow is preserved. Frames that earlier instances returned are released before new frames, and each flow
 //!   is sorted by sequence number, wherever its frames came from. Fences are released last.
+//!   The lanes of a sender have no common numbers. Of their returned frames, those that have been to more addresses go first, because
+//!   earlier messages leave each address first.
 //! - **H-2.** At most [`HELD_BYTES`] plus one frame are held, each for at most [`HELD_FOR`]. Frames beyond either limit are returned.
 //! - **H-3.** A held frame is copied, so that it does not keep its whole read buffer allocated.
 //! - **H-4.** A queue waits for a missing predecessor only during the [`PREDECESSOR_WAIT`] after its first attempt at a release.
@@ -16,6 +18,7 @@ use odeon_protocol::{
     simulated::RandomState,
 };
 use std::{
+    cmp::Reverse,
     collections::{HashMap, HashSet, VecDeque},
     sync::Arc,
     time::Duration,
@@ -47,9 +50,34 @@ pub(crate) struct HeldFrame {
     pub(crate) since: Time,
     /// Whether the frame starts the actor if it is not running.
     pub(crate) starts: bool,
+    pub(crate) sender: HeldSender,
+}
+
+/// Whether this agent chooses the next address of a held frame.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum HeldSender {
+    /// The sender is on this host.
+    Local {
+        /// How often the message had come back before it was sent to `was`.
+        earlier_returns: u32,
+    },
+    /// The sender's agent chooses. It relies on the order in which each address returns its frames.
+    Remote,
 }
 
 impl HeldFrame {
+    /// Creates a frame that has not been sent to any address, and starts no actor.
+    pub(crate) const fn new(frame: BytesMut, turn: HoldTurn, since: Time) -> Self {
+        Self { frame, was: Direct::NONE, turn, since, starts: false, sender: HeldSender::Local { earlier_returns: 0 } }
+    }
+
+    const fn earlier_returns(&self) -> u32 {
+        match self.sender {
+            HeldSender::Local { earlier_returns } => earlier_returns,
+            HeldSender::Remote => 0,
+        }
+    }
+
     fn is_fence(&self) -> bool {
         Header::read(&self.frame).is_ok_and(|(header, _)| header.has(flags::FENCE))
     }
@@ -136,22 +164,16 @@ impl Holds {
     }
 
     /// Puts a frame on hold. Gives the frame back as the error if the limit is reached.
-    pub(crate) fn push(
-        &mut self,
-        name: &str,
-        frame: BytesMut,
-        was: Direct,
-        turn: HoldTurn,
-        starts: bool,
-        now: Time,
-    ) -> Result<HoldOutcome, BytesMut> {
+    pub(crate) fn push(&mut self, name: &str, mut held: HeldFrame) -> Result<HoldOutcome, BytesMut> {
         if self.bytes >= self.limit {
-            return Err(frame);
+            return Err(held.frame);
         }
-        self.bytes += frame.len();
+        self.bytes += held.frame.len();
         // A large frame has its own allocation, so it need not be copied.
-        let frame = if frame.len() > LARGE_FRAME_BYTES { frame } else { BytesMut::from(&frame[..]) };
-        let held = HeldFrame { frame, was, turn, since: now, starts };
+        if held.frame.len() <= LARGE_FRAME_BYTES {
+            held.frame = BytesMut::from(&held.frame[..]);
+        }
+        let HeldFrame { turn, starts, .. } = held;
         let asking = match self.names.get(name) {
             Some(queue) if queue.asked_to_start || !starts => HoldOutcome::Asked,
             _ => HoldOutcome::Ask,
@@ -190,7 +212,8 @@ impl Holds {
 
     /// Removes and returns all frames held for the name, in delivery order.
     pub(crate) fn release(&mut self, name: &str) -> Vec<HeldFrame> {
-        let Some(queue) = self.names.remove(name) else { return Vec::new() };
+        let Some(mut queue) = self.names.remove(name) else { return Vec::new() };
+        queue.returned.make_contiguous().sort_by_key(|held| Reverse(held.earlier_returns()));
         // Fences are sorted separately. A returned fence would otherwise give its early position to the first message of its flow, which
         // would then overtake the sender's earlier lanes.
         let (fences, others) = queue.returned.into_iter().chain(queue.fresh).partition(HeldFrame::is_fence);
@@ -250,7 +273,8 @@ impl Holds {
     }
 }
 
-/// Sorts the frames of each flow by sequence number. Each flow keeps the positions that it had in the list.
+/// Sorts the frames of each flow by sequence number. Each flow keeps the positions that it had in the list. A remote sender's frames
+/// are sorted separately for each address, because an exchange of positions would reorder the lanes that this address returns.
 fn sort_by_sequence(held: Vec<HeldFrame>) -> Vec<HeldFrame> {
     let mut flows = HashMap::<_, (u32, Vec<(u32, usize)>), FastHash>::default();
     let mut in_order = true;
@@ -261,8 +285,10 @@ fn sort_by_sequence(held: Vec<HeldFrame>) -> Vec<HeldFrame> {
         if flow == 0 || header.kind == Kind::Signal {
             continue;
         }
+        let was = (held.sender == HeldSender::Remote).then_some(held.was);
         // Sequence numbers are close together but may wrap, so compare their offsets from a base far below the first one.
-        let (base, numbers) = flows.entry((from, flow)).or_insert_with(|| (number.wrapping_sub(1 << 31), Vec::new()));
+        let (base, numbers) =
+            flows.entry((from, flow, was)).or_insert_with(|| (number.wrapping_sub(1 << 31), Vec::new()));
         let number = number.wrapping_sub(*base);
         in_order &= numbers.last().is_none_or(|(last, _)| *last <= number);
         numbers.push((number, place));
@@ -283,7 +309,10 @@ fn sort_by_sequence(held: Vec<HeldFrame>) -> Vec<HeldFrame> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use odeon_protocol::frame::{FLOW_ORDER_BITS, Frame};
+    use odeon_protocol::{
+        Serial,
+        frame::{FLOW_ORDER_BITS, Frame},
+    };
     use std::time::Duration;
 
     #[derive(Clone, Copy)]
@@ -297,7 +326,7 @@ mod tests {
     const BACK: Arrival = Arrival { turn: HoldTurn::First, starts: false };
 
     fn hold(holds: &mut Holds, name: &str, frame: &[u8], arrival: Arrival, now: Time) -> Result<HoldOutcome, BytesMut> {
-        holds.push(name, BytesMut::from(frame), Direct::NONE, arrival.turn, arrival.starts, now)
+        holds.push(name, HeldFrame { starts: arrival.starts, ..HeldFrame::new(frame.into(), arrival.turn, now) })
     }
 
     fn frames(held: &[HeldFrame]) -> Vec<&[u8]> {
@@ -353,6 +382,25 @@ mod tests {
             |held: &HeldFrame| Header::read(&held.frame).map(|(header, _)| (header.flow, header.sequence)).unwrap();
         let released: Vec<_> = holds.release("n").iter().map(header).collect();
         assert_eq!(released, [(7, u32::MAX), (8, 5), (7, 0), (7, 1), (0, 3), (0, 2)]);
+    }
+
+    #[test]
+    fn each_address_keeps_the_order_of_a_remote_senders_lanes() {
+        const FIRST: u32 = 7;
+        const SECOND: u32 = FIRST | (1 << FLOW_ORDER_BITS);
+        let mut holds = Holds::default();
+        let arrivals = [(1, SECOND, 1), (2, FIRST, 0), (2, SECOND, 0)];
+        for (serial, flow, sequence) in arrivals {
+            let frame = Frame::new(Header { flow, sequence, ..Header::new(Kind::Tell) }, &[], b"");
+            let held = HeldFrame::new(frame.bytes()[..].into(), HoldTurn::First, Time::ZERO);
+            let was = Direct { serial: Serial(serial), ..Direct::NONE };
+            holds.push("n", HeldFrame { was, sender: HeldSender::Remote, ..held }).unwrap();
+        }
+        let arrival = |held: &HeldFrame| {
+            let (header, _) = Header::read(&held.frame).unwrap();
+            (held.was.serial.0, header.flow, header.sequence)
+        };
+        assert_eq!(Vec::from_iter(holds.release("n").iter().map(arrival)), arrivals);
     }
 
     #[test]

@@ -129,8 +129,8 @@ impl<K: Copy + Eq + Hash, V: Default> RecentlyUsed<K, V> {
 #[derive(Debug, Default)]
 pub(super) struct WrittenOff {
     given_back: RecentlyUsed<MessageKey, ()>,
-    /// The messages that came back for rerouting, each with the number of its latest retransmission.
-    came_back: RecentlyUsed<MessageKey, u8>,
+    /// The messages that came back for rerouting, each with the number of times that it did.
+    came_back: RecentlyUsed<MessageKey, u32>,
     sent_on: RecentlyUsed<NumberedFlow, SentOn>,
     /// The last message that needed no entry (W-3), and its destination.
     unrecorded: Option<(MessageKey, Direct)>,
@@ -155,14 +155,21 @@ impl WrittenOff {
         if returned.flow == 0 {
             return 0;
         }
-        let copy = self.came_back.of(message_back(returned), now);
-        *copy = (*copy + 1) % 16;
-        *copy
+        let returns = self.came_back.of(message_back(returned), now);
+        *returns = returns.wrapping_add(1);
+        copy_after(*returns)
+    }
+
+    /// Returns how often a message has come back for rerouting.
+    pub(super) fn returns(&self, message: MessageKey) -> u32 {
+        self.came_back.get(&message).copied().unwrap_or(0)
     }
 
     /// Returns whether this transmission of the message came back and was replaced by a later one.
     pub(super) fn has_come_back(&self, message: &Header) -> bool {
-        self.came_back.get(&message_of(message)).is_some_and(|copy| message.copy() != u16::from(*copy))
+        self.came_back
+            .get(&message_of(message))
+            .is_some_and(|returns| message.copy() != u16::from(copy_after(*returns)))
     }
 
     /// Like [`Self::sent_on`], for a message that has not been sent to any address before.
@@ -258,6 +265,11 @@ impl WrittenOff {
         self.sent_on.tick(now);
         self.skipped.tick(now);
     }
+}
+
+/// Returns the number of a message's transmission, for which a header has four bits.
+const fn copy_after(returns: u32) -> u8 {
+    (returns % 16) as u8
 }
 
 fn is_old(at: Time, now: Time) -> bool {

@@ -8,7 +8,7 @@ use super::{FrameOrigin, HoldTurn, Router, body_of, mutable};
 use crate::{
     RouterEvent,
     back::{self, BOUNCES_MAX, Why},
-    holds::HoldOutcome,
+    holds::{HeldFrame, HoldOutcome},
     table::Route,
     troupes::Pick,
 };
@@ -67,9 +67,8 @@ impl Router {
 
     fn wait_for_members(&mut self, troupe: Direct, came_back: bool, frame: BytesMut) {
         let name = troupe_name(troupe);
-        let starts = false;
         let turn = if came_back { HoldTurn::First } else { HoldTurn::Last };
-        match self.holds.push(&name, frame, Direct::NONE, turn, starts, self.now) {
+        match self.holds.push(&name, HeldFrame::new(frame, turn, self.now)) {
             Ok(HoldOutcome::Ask) => self.events.push(RouterEvent::TroupeMissed { troupe }),
             Ok(HoldOutcome::Asked) => {}
             Err(frame) => {

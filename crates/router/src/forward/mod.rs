@@ -425,9 +425,7 @@ impl Router {
             if self.table.route(known.place) == Route::Troupe {
                 return self.pass_to_troupe(origin, known.place, frame);
             }
-            if header.has(flags::FENCE) {
-                self.follow(&header, Direct::NONE, HoldTurn::Last, known.place);
-            }
+            self.follow(&header, Direct::NONE, HoldTurn::Last, known.place);
             header.to = known.place;
             header.to_epoch = known.epoch;
             frame::set_to(&mut frame, known.place, known.epoch);

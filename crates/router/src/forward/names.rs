@@ -4,8 +4,9 @@ use super::{FrameOrigin, HoldTurn, Router};
 use crate::{
     RouterEvent,
     back::{self, Why},
-    holds::{HeldFrame, HoldOutcome},
+    holds::{HeldFrame, HeldSender, HoldOutcome},
     table::{NamePlace, Route},
+    written_off::message_of,
 };
 use bytes::BytesMut;
 use odeon_protocol::{
@@ -20,20 +21,40 @@ impl Router {
     /// Holds a message until its name is resolved.
     pub(super) fn hold(&mut self, name: &str, frame: BytesMut) {
         let was = to_of(&frame).unwrap_or(Direct::NONE);
-        self.put_aside(name, frame, was, HoldTurn::Last, false);
+        let Some(held) = self.prepare_hold(name, frame, was, HoldTurn::Last) else { return };
+        self.put_aside(name, held, false);
     }
 
     /// Holds a message for the next instance of its name, because the address `was` is stale.
     pub(super) fn hold_for_another(&mut self, name: &str, frame: BytesMut, was: Direct, turn: HoldTurn) {
-        self.put_aside(name, frame, was, turn, true);
+        let Some(held) = self.prepare_hold(name, frame, was, turn) else { return };
+        self.put_aside(name, held, true);
     }
 
-    fn put_aside(&mut self, name: &str, frame: BytesMut, was: Direct, turn: HoldTurn, stale: bool) {
-        let Ok((header, _)) = Header::read(&frame) else { return };
+    /// Like [`Self::hold_for_another`], for a message that has come back in a frame with the header `returned`.
+    pub(super) fn hold_returned(&mut self, name: &str, frame: BytesMut, returned: &Header, turn: HoldTurn) {
+        let Some(mut held) = self.prepare_hold(name, frame, returned.from, turn) else { return };
+        if held.sender != HeldSender::Remote {
+            back::set_copy(&mut held.frame, self.written_off.came_back(returned, self.now));
+        }
+        self.put_aside(name, held, true);
+    }
+
+    fn prepare_hold(&self, name: &str, frame: BytesMut, was: Direct, turn: HoldTurn) -> Option<HeldFrame> {
+        let (header, _) = Header::read(&frame).ok()?;
         // A fence must stay behind the messages that it follows, so it counts as starting the actor if they do.
         let starts = header.has(flags::STARTS) && header.kind != Kind::Signal
             || header.has(flags::FENCE) && self.holds.starts(name);
-        match self.holds.push(name, frame, was, turn, starts, self.now) {
+        let sender = match self.is_of_this_start(header.from) {
+            true => HeldSender::Local { earlier_returns: self.written_off.returns(message_of(&header)) },
+            false => HeldSender::Remote,
+        };
+        Some(HeldFrame { frame, was, turn, since: self.now, starts, sender })
+    }
+
+    fn put_aside(&mut self, name: &str, held: HeldFrame, stale: bool) {
+        let starts = held.starts;
+        match self.holds.push(name, held) {
             Ok(HoldOutcome::Ask) => self.events.push(RouterEvent::Missed { name: name.into(), starts, stale }),
             Ok(HoldOutcome::Asked) => {}
             Err(frame) => {

@@ -60,16 +60,13 @@ impl Router {
                 return self.pass_to_troupe(FrameOrigin::Agent, troupe, message);
             }
             if let Some(name) = back.to_name() {
-                if self.is_of_this_start(header.to) {
-                    back::set_copy(&mut message, self.written_off.came_back(header, self.now));
-                }
                 if self.bounced.has(header.to, header.flow, header.from) {
                     // Earlier messages of this flow to this address were bounced, so this one must follow them.
                     frame::set_to(&mut message, header.from, header.from_epoch);
                     return self.bounce(message, "the name has moved in the meantime");
                 }
                 let turn = if is_bounced { HoldTurn::Bounced } else { HoldTurn::First };
-                return self.hold_for_another(name, message, header.from, turn);
+                return self.hold_returned(name, message, header, turn);
             }
         }
         // If the asker is not the sender, the ask was forwarded, and the asker needs a failure of its own.

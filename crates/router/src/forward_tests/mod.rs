@@ -1,6 +1,7 @@
 //! Tests the router without sockets, by feeding it frames and checking the frames that it sends.
 
 mod limits;
+mod moves;
 mod remote;
 mod runs;
 mod saves;

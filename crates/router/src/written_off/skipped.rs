@@ -1,7 +1,8 @@
 //! Detects that a message was overtaken by another lane of its flow, after its name has moved twice.
 //!
-//! Sequence numbers order the messages of one lane, but not the lanes. All lanes do leave an address in one order. If the messages from
-//! one address first went to B and now go to C, then B was *skipped*, and whatever still comes back from B has been overtaken.
+//! Sequence numbers order the messages of one lane, but not the lanes. All lanes do leave an address in one order, so earlier messages
+//! are at later addresses. If messages have gone from A to B, and one now goes from A or from its sender to C, then B was *skipped*.
+//! Whatever still comes back from B has been overtaken.
 
 use super::{MessageKey, RecentlyUsed};
 use odeon_protocol::{
@@ -10,45 +11,70 @@ use odeon_protocol::{
     limits::FLOW_FIRST_WINDOW,
 };
 
-/// A sender, the ordering id of its lanes, and an address of the receiver.
-type Stop = (Direct, u32, Direct);
+/// The number of addresses that a trail keeps. An address that is not listed counts as older than the listed ones.
+const TRAIL_MAX: usize = 16;
 
-const fn stop(sender: Direct, flow: u32, place: Direct) -> Stop {
-    (sender, flow & ((1 << FLOW_ORDER_BITS) - 1), place)
+/// A sender and the ordering id of its lanes.
+type Lanes = (Direct, u32);
+
+const fn lanes_of(sender: Direct, flow: u32) -> Lanes {
+    (sender, flow & ((1 << FLOW_ORDER_BITS) - 1))
+}
+
+const fn lane_bit(flow: u32) -> u64 {
+    1 << (flow >> FLOW_ORDER_BITS)
+}
+
+/// The addresses that may have messages of some lanes, oldest first. One is listed twice if it got messages again that it had returned.
+#[derive(Debug, Default)]
+struct Trail(Vec<Direct>);
+
+impl Trail {
+    /// Records that a message goes from `was` to `place`, and returns the addresses that it skips.
+    fn pass(&mut self, was: Direct, place: Direct) -> impl Iterator<Item = Direct> {
+        self.0.drain(..self.0.len().saturating_sub(TRAIL_MAX));
+        if !was.is_none() && !self.0.contains(&was) {
+            self.0.insert(0, was);
+        }
+        let ahead = self.0.iter().position(|known| *known == was).map_or(0, |left| left + 1);
+        if !self.0[ahead..].contains(&place) {
+            self.0.push(place);
+        }
+        self.0[ahead..].iter().copied().filter(move |known| *known != place)
+    }
 }
 
 /// The addresses that lanes have skipped.
 #[derive(Debug, Default)]
 pub(crate) struct SkippedPlaces {
-    /// Where the latest message from each address went.
-    next: RecentlyUsed<Stop, Option<Direct>>,
-    /// The first lane that has skipped each address.
-    skipped_by: RecentlyUsed<Stop, Option<u32>>,
+    trails: RecentlyUsed<Lanes, Trail>,
+    /// The lanes that have skipped each address, as a bit for each lane.
+    skipped_by: RecentlyUsed<(Lanes, Direct), u64>,
 }
 
 impl SkippedPlaces {
     /// Records that a message which was at `was` is sent to `place`. A new message was at `Direct::NONE`.
     pub(crate) fn sent_on(&mut self, message: &Header, was: Direct, place: Direct, now: Time) {
-        let from = stop(message.from, message.flow, was);
+        let lanes = lanes_of(message.from, message.flow);
         // Most new messages belong to short flows, which need no entry, because a second lane opens only when the first is full.
         let may_have_lanes = message.flow >> FLOW_ORDER_BITS > 0 || message.sequence >= FLOW_FIRST_WINDOW - 1;
-        if message.flow == 0 || was.is_none() && !may_have_lanes && self.next.get(&from).is_none() {
+        if message.flow == 0 || was.is_none() && !may_have_lanes && self.trails.get(&lanes).is_none() {
             return;
         }
-        if let Some(skipped) = self.next.of(from, now).replace(place).filter(|before| *before != place) {
-            self.skipped_by.of(stop(message.from, message.flow, skipped), now).get_or_insert(message.flow);
+        for skipped in self.trails.of(lanes, now).pass(was, place) {
+            *self.skipped_by.of((lanes, skipped), now) |= lane_bit(message.flow);
         }
     }
 
     /// Returns whether another lane has overtaken a message that comes back from `place`.
     pub(crate) fn is_overtaken(&self, message: MessageKey, place: Direct) -> bool {
-        let lane = self.skipped_by.get(&stop(message.sender, message.flow, place)).copied().flatten();
-        lane.is_some_and(|lane| lane != message.flow)
+        let skippers = self.skipped_by.get(&(lanes_of(message.sender, message.flow), place));
+        skippers.is_some_and(|skippers| skippers & !lane_bit(message.flow) != 0)
     }
 
     /// Removes expired entries.
     pub(crate) fn tick(&mut self, now: Time) {
-        self.next.tick(now);
+        self.trails.tick(now);
         self.skipped_by.tick(now);
     }
 }
