@@ -25,8 +25,9 @@ fn text(path: &Path) -> &str {
 fn keep_aside(agent: &Agent) -> PathBuf {
     let aside = agent.data.with_extension("old");
     fs::create_dir(&aside).expect("a directory");
-    for file in ["identity.json", "directory.redb"] {
-        fs::copy(agent.data.join(file), aside.join(file)).expect("it is there");
+    let files = fs::read_dir(&agent.data).expect("a directory").flatten().map(|entry| entry.file_name());
+    for file in files.filter(|file| file == "identity.json" || file.to_string_lossy().starts_with("directory")) {
+        fs::copy(agent.data.join(&file), aside.join(&file)).expect("it is there");
     }
     aside
 }

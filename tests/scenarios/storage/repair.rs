@@ -159,9 +159,9 @@ fn an_adoption_keeps_a_save_that_only_a_damaged_replica_has() {
     convention.agents.iter_mut().for_each(Agent::kill);
     fs::remove_file(wiped).expect("it is there");
     fs::write(old, copy).expect("it is written");
-    let files = fs::read_dir(&convention.agents[2].data).expect("a folder").flatten().map(|file| file.path());
-    for log in files.filter(|file| file.extension().is_some_and(|extension| extension == "wal")) {
-        fs::remove_file(log).expect("it is there");
+    let files = fs::read_dir(&convention.agents[2].data).expect("a folder").flatten();
+    for log in files.filter(|file| file.file_name().to_string_lossy().starts_with("states-")) {
+        fs::remove_file(log.path()).expect("it is there");
     }
 
     convention.agents.iter_mut().for_each(|agent| agent.again(&worker()));

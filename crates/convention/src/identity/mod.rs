@@ -3,8 +3,8 @@
 //! ```text
 //! DIR/lock            held while an agent runs
 //! DIR/identity.json   everything below, 0600, replaced whole
-//! DIR/directory.redb  the Raft log and snapshots
-//! DIR/states.redb     the state replica, with its log in states-*.log
+//! DIR/directory.redb  the Raft log and snapshots, with the latest changes in directory-*.wal
+//! DIR/states.redb     the state replica, with the latest changes in states-*.wal
 //! DIR/reserve         space for a start on a full disk
 //! DIR/left-ID.redb    those of a convention that was left for another one
 //! ```

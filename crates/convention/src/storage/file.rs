@@ -5,27 +5,24 @@
 //! | `log` | index | the entry |
 //! | `snapshot` | index of the newest entry in it; number of the part | a part of the directory |
 //! | `meta` | `snapshot` | what it stands for, and how many parts it has |
+//! | | `wal` | the write-ahead log that continues the file. See [`super::journal`] |
 //! | | `vote`, `committed`, `purged`, `recovery` | |
 //!
 //! - **FI-1.** The parts of a snapshot become valid when `meta` refers to it, which happens in the transaction that writes the last part. A
 //!   snapshot never replaces a newer one.
 
 use super::{
-    LogEntry, LogId, SnapshotMeta, Vote,
+    LogEntry, LogId, OpenError, SnapshotMeta, Vote,
     pending::WriteGroup,
     writer::{SnapshotPart, Write},
 };
-use crate::identity::REPAIR;
 use odeon_cluster::directory::{Directory, Draft};
 use odeon_sys::medium::Medium;
 use redb::{
     Database, ReadOnlyTable, ReadableDatabase, ReadableTable, Table, TableDefinition, TableError, WriteTransaction,
 };
-use serde::{Serialize, de::DeserializeOwned};
-use std::{
-    io,
-    path::{Path, PathBuf},
-};
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use std::{io, path::Path};
 
 /// The file is read once, at the start. Otherwise the cache may be a gigabyte.
 pub(super) const CACHE_BYTES: usize = 16 << 20;
@@ -37,6 +34,7 @@ const VOTE: &str = "vote";
 const COMMITTED: &str = "committed";
 const PURGED: &str = "purged";
 const SNAPSHOT: &str = "snapshot";
+const WAL: &str = "wal";
 /// The number of the recovery that created the file. The key is absent if there was none.
 const RECOVERY: &str = "recovery";
 
@@ -59,91 +57,64 @@ pub(super) struct FoundFile {
     pub(super) recovery: u64,
 }
 
-/// Returns whether the error is in the file's contents, and not in the access to it.
-fn is_corruption(error: &redb::Error) -> bool {
-    use io::ErrorKind::{PermissionDenied, QuotaExceeded, ReadOnlyFilesystem, StorageFull};
-    match error {
-        redb::Error::Io(error) => {
-            !matches!(error.kind(), PermissionDenied | QuotaExceeded | ReadOnlyFilesystem | StorageFull)
+/// Which write-ahead log continues the file.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(super) enum WalMark {
+    Closed {
+        next_id: u64,
+    },
+    /// The file has the frames up to `after`.
+    Open {
+        id: u64,
+        after: u64,
+    },
+}
+
+impl WalMark {
+    pub(super) const fn after_end_of(id: u64) -> Self {
+        Self::Closed { next_id: id.wrapping_add(1) }
+    }
+
+    pub(super) const fn id(self) -> u64 {
+        let (Self::Closed { next_id: id } | Self::Open { id, .. }) = self;
+        id
+    }
+}
+
+/// A change that needs only a frame of the write-ahead log. Each frame is a list of them.
+#[derive(Debug, Serialize, Deserialize)]
+pub(super) enum LogChange {
+    Entry(LogEntry),
+    Vote(Vote),
+    Truncate { from: u64 },
+    Committed(LogId),
+}
+
+impl LogChange {
+    pub(super) fn all(writes: &[Write], committed: Option<LogId>) -> Vec<Self> {
+        let mut changes = Vec::new();
+        for write in writes {
+            match write {
+                Write::Append { entries, .. } => changes.extend(entries.iter().cloned().map(Self::Entry)),
+                Write::Vote { vote, .. } => changes.push(Self::Vote(*vote)),
+                Write::Truncate { from, .. } => changes.push(Self::Truncate { from: *from }),
+                Write::Part { .. } | Write::Purge { .. } | Write::Committed | Write::Close { .. } => {}
+            }
         }
-        _ => true,
+        changes.extend(committed.map(Self::Committed));
+        changes
     }
 }
 
-fn advice(error: &redb::Error) -> &'static str {
-    if is_corruption(error) { REPAIR } else { "Check the free disk space and the file's owner. Do not delete the file" }
-}
-
-/// The reason why the name directory file cannot be used.
-#[derive(Debug, thiserror::Error)]
-pub enum OpenError {
-    /// redb could not open or read the file.
-    #[error("cannot use the name directory file {}: {source}. {}", path.display(), advice(source))]
-    File {
-        /// The file.
-        path: PathBuf,
-        /// The underlying error.
-        source: redb::Error,
-    },
-    /// Entries are missing.
-    #[error(
-        "the log in the name directory file {} has a gap before entry {before}. {REPAIR}",
-        path.display()
-    )]
-    Gap {
-        /// The file.
-        path: PathBuf,
-        /// The first entry after the gap.
-        before: u64,
-    },
-    /// A part of the snapshot is missing.
-    #[error(
-        "the snapshot in the name directory file {} is missing part {number} of {parts}. {REPAIR}",
-        path.display()
-    )]
-    Part {
-        /// The file.
-        path: PathBuf,
-        /// The part, from 0.
-        number: u32,
-        /// The total number of parts.
-        parts: u32,
-    },
-    /// A record cannot be decoded.
-    #[error(
-        "cannot decode {what} in the name directory file {} ({why}). Another Odeon release wrote the file. Start the \
-         newest release that has run on this host",
-        path.display()
-    )]
-    Content {
-        /// The file.
-        path: PathBuf,
-        /// Which record.
-        what: &'static str,
-        /// The underlying error.
-        why: String,
-    },
-}
-
-impl OpenError {
-    /// Returns whether the file is missing or damaged. Otherwise it is inaccessible, or another release can read it.
-    #[must_use]
-    pub fn is_damage(&self) -> bool {
-        match self {
-            Self::File { source, .. } => is_corruption(source),
-            Self::Gap { .. } | Self::Part { .. } => true,
-            Self::Content { .. } => false,
-        }
-    }
-}
-
-/// Reads a file that no agent has open. See [`super::rebuild`].
-pub(super) fn read_file(medium: &Medium) -> Result<FoundFile, OpenError> {
-    let file = |source: redb::Error| OpenError::File { path: medium.path().to_owned(), source };
-    if medium.size().is_none_or(|size| size == 0) {
-        return Err(file(redb::Error::Io(io::ErrorKind::NotFound.into())));
-    }
-    read_all(&medium.open(CACHE_BYTES).map_err(|error| file(error.into()))?, medium.path())
+/// What one transaction writes.
+pub(super) struct Checkpoint<'a> {
+    /// The changes in the write-ahead log.
+    pub(super) logged: &'a [LogChange],
+    /// The changes that follow them.
+    pub(super) changes: &'a [LogChange],
+    /// Only its parts of snapshots and its purge are used.
+    pub(super) group: &'a WriteGroup<'a>,
+    pub(super) mark: Option<WalMark>,
 }
 
 /// Creates a file with these contents and an empty log.
@@ -174,37 +145,41 @@ pub(super) fn write_file(medium: &Medium, found: &FoundFile) -> Result<(), OpenE
         }
         Ok(transaction.commit()?)
     })();
-    written.map_err(|source| OpenError::File { path: medium.path().to_owned(), source })
+    written.map_err(|source| OpenError::file(medium, source))
 }
 
-/// Writes the group in one transaction. If `committed` is `None`, the stored commit index is unchanged.
-pub(super) fn put(database: &Database, group: &WriteGroup<'_>, committed: Option<LogId>) -> Result<(), redb::Error> {
+/// Writes one transaction, and creates the tables if the file is new.
+pub(super) fn put(
+    database: &Database,
+    Checkpoint { logged, changes, group, mark }: &Checkpoint<'_>,
+) -> Result<(), redb::Error> {
     let mut transaction = database.begin_write()?;
     // This costs one more sync. Without it, a file whose newest pages are damaged would silently revert to its state before the last write,
-    // which has already been acknowledged.
+    // which has already been acknowledged. redb would also adopt a transaction whose sync had failed.
     transaction.set_two_phase_commit(true);
     {
+        transaction.open_table(PARTS)?;
         let mut log = transaction.open_table(LOG)?;
         let mut meta = transaction.open_table(META)?;
+        for change in logged.iter().chain(*changes) {
+            match change {
+                LogChange::Entry(entry) => drop(log.insert(entry.log_id.index, encode(entry)?.as_slice())?),
+                LogChange::Vote(vote) => drop(meta.insert(VOTE, encode(vote)?.as_slice())?),
+                LogChange::Truncate { from } => log.retain_in(*from.., |_, _| false)?,
+                LogChange::Committed(id) => drop(meta.insert(COMMITTED, encode(&Some(id))?.as_slice())?),
+            }
+        }
         for write in group.writes {
-            match write {
-                Write::Append { entries, .. } => {
-                    for entry in entries {
-                        log.insert(entry.log_id.index, encode(entry)?.as_slice())?;
-                    }
-                }
-                Write::Vote { vote, .. } => drop(meta.insert(VOTE, encode(vote)?.as_slice())?),
-                Write::Truncate { from, .. } => log.retain_in(*from.., |_, _| false)?,
-                Write::Part { part, .. } => put_part(&transaction, &mut meta, part)?,
-                Write::Purge { .. } | Write::Committed | Write::Close { .. } => {}
+            if let Write::Part { part, .. } = write {
+                put_part(&transaction, &mut meta, part)?;
             }
         }
         if let Some(upto) = group.purge {
             log.retain_in(..=upto.index, |_, _| false)?;
             meta.insert(PURGED, encode(&upto)?.as_slice())?;
         }
-        if committed.is_some() {
-            meta.insert(COMMITTED, encode(&committed)?.as_slice())?;
+        if let Some(mark) = mark {
+            meta.insert(WAL, encode(mark)?.as_slice())?;
         }
     }
     transaction.commit()?;
@@ -229,23 +204,25 @@ fn put_part(
     Ok(())
 }
 
-fn encode<T: Serialize>(value: &T) -> Result<Vec<u8>, redb::Error> {
+pub(super) fn encode<T: Serialize>(value: &T) -> Result<Vec<u8>, redb::Error> {
     postcard::to_stdvec(value).map_err(|error| redb::Error::Io(io::Error::other(error)))
 }
 
-/// Reads the whole file, and creates the tables if it is new.
+/// Returns `None` if the file has never had a write-ahead log.
+pub(super) fn read_mark(database: &Database, path: &Path) -> Result<Option<WalMark>, OpenError> {
+    let read = || -> Result<_, redb::Error> {
+        match database.begin_read()?.open_table(META) {
+            Err(TableError::TableDoesNotExist(_)) => Ok(None),
+            meta => Ok(meta?.get(WAL)?.map(|bytes| bytes.value().to_vec())),
+        }
+    };
+    let mark = read().map_err(|source| OpenError::File { path: path.to_owned(), source })?;
+    mark.map(|bytes| decode(&bytes, WAL, path)).transpose()
+}
+
+/// Reads the whole file, whose write-ahead log must have been replayed.
 pub(super) fn read_all(database: &Database, path: &Path) -> Result<FoundFile, OpenError> {
     let file = |source: redb::Error| OpenError::File { path: path.to_owned(), source };
-    let made = (|| -> Result<(), redb::Error> {
-        let mut transaction = database.begin_write()?;
-        // After a commit in one phase, redb would adopt a later transaction whose sync had failed.
-        transaction.set_two_phase_commit(true);
-        transaction.open_table(LOG)?;
-        transaction.open_table(PARTS)?;
-        transaction.open_table(META)?;
-        Ok(transaction.commit()?)
-    })();
-    made.map_err(file)?;
     let transaction = database.begin_read().map_err(|error| file(error.into()))?;
     let table = |error: TableError| file(error.into());
     let log = transaction.open_table(LOG).map_err(table)?;
@@ -303,6 +280,6 @@ fn read_snapshot(
     Ok((about, directory))
 }
 
-fn decode<T: DeserializeOwned>(bytes: &[u8], what: &'static str, path: &Path) -> Result<T, OpenError> {
+pub(super) fn decode<T: DeserializeOwned>(bytes: &[u8], what: &'static str, path: &Path) -> Result<T, OpenError> {
     postcard::from_bytes(bytes).map_err(|why| OpenError::Content { path: path.to_owned(), what, why: why.to_string() })
 }

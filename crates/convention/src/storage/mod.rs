@@ -1,13 +1,15 @@
-//! Persists the Raft log and the snapshots of the name directory. Each potential voter has one redb file and one thread that writes it (a
-//! task in a simulation).
+//! Persists the Raft log and the snapshots of the name directory. Each potential voter has one redb file with a write-ahead log, and
+//! one thread that writes them (a task in a simulation).
 //!
-//! - **ST-1.** An acknowledged write survives a crash, because callbacks and replies follow the fsync of its transaction.
-//! - **ST-2.** Writes happen in request order, and all pending writes share one transaction. A snapshot is written part by part, so that
+//! - **ST-1.** An acknowledged write survives a crash, because callbacks and replies follow the fsync of its commit.
+//! - **ST-2.** Writes happen in request order, and all pending writes share one commit. A snapshot is written part by part, so that
 //!   other writes do not wait for all of it.
 //! - **ST-3.** The unpurged log is also kept in memory, so entries are readable as soon as `append` returns.
 
 mod committed;
+mod error;
 mod file;
+mod journal;
 mod log;
 mod machine;
 mod pending;
@@ -15,7 +17,7 @@ mod rebuild;
 mod writer;
 
 pub(crate) use committed::EntryMark;
-pub use file::OpenError;
+pub use error::OpenError;
 pub(crate) use log::{RaftLog, open};
 pub(crate) use machine::{SharedMachine, announce};
 pub(crate) use odeon_sys::medium::Medium;

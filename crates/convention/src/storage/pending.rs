@@ -34,6 +34,15 @@ pub(super) struct WriteGroup<'a> {
     pub(super) is_whole: bool,
 }
 
+impl WriteGroup<'_> {
+    pub(super) const EMPTY: Self = Self { writes: &[], purge: None, is_whole: false };
+
+    /// Returns whether it has neither a part of a snapshot nor a purge.
+    pub(super) fn changes_only_the_log(&self) -> bool {
+        self.purge.is_none() && !self.writes.iter().any(|write| matches!(write, Write::Part { .. }))
+    }
+}
+
 impl PendingWrites {
     pub(super) fn new(found: &FoundFile) -> Self {
         let last = found.entries.last().map(|entry| entry.log_id).or(found.purged);

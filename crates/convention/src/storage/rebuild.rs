@@ -7,7 +7,8 @@
 
 use super::{
     LeaderId, LogId, Membership, OpenError, SnapshotMeta, Vote,
-    file::{FoundFile, read_file, write_file},
+    file::{FoundFile, write_file},
+    journal::read_stopped,
     machine::DirectoryMachine,
 };
 use odeon_cluster::directory::Directory;
@@ -42,7 +43,7 @@ pub struct VoterFile {
 impl VoterFile {
     /// Reads the file, which no agent has open.
     pub fn read(medium: &Medium) -> Result<Self, OpenError> {
-        let found = read_file(medium)?;
+        let found = read_stopped(medium)?;
         let mut machine = DirectoryMachine::new(found.snapshot);
         let mut nodes = nodes_of(machine.membership());
         let mut term = found.vote.map_or(0, |vote| vote.leader_id.term);

@@ -1,3 +1,4 @@
+mod crashes;
 pub(crate) mod snapshots;
 
 use super::*;
@@ -14,7 +15,12 @@ use openraft::{
     storage::{RaftLogStorage, RaftLogStorageExt, RaftStateMachine},
     testing::log::{StoreBuilder, Suite},
 };
-use std::{collections::BTreeSet, path::Path, time::Duration};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ffi::OsString,
+    path::Path,
+    time::Duration,
+};
 use tempfile::TempDir;
 use tokio::sync::watch;
 
@@ -146,7 +152,7 @@ async fn an_invalid_file_is_named_in_the_error() {
     assert!(error.contains("directory.redb") && error.contains("`odeon recover`"), "{error}");
 }
 
-/// Corruption anywhere in the file is either reported or harmless.
+/// Corruption anywhere in the files is either reported or harmless.
 #[tokio::test]
 async fn a_corrupted_file_is_refused_or_has_unchanged_contents() {
     let dir = tempfile::tempdir().unwrap();
@@ -155,22 +161,38 @@ async fn a_corrupted_file_is_refused_or_has_unchanged_contents() {
     let refusals = count_refused_corruptions(&path, &whole).await;
     // A debug build of redb overwrites unused space.
     assert!(refusals > 20, "{refusals}");
-    std::fs::rename(dir.path().join("killed.redb"), &path).unwrap();
-    let refusals = count_refused_corruptions(&path, &whole).await;
+    let killed = dir.path().join("killed");
+    let refusals = count_refused_corruptions(&killed.join("directory.redb"), &whole).await;
     assert!(refusals > 2, "{refusals}");
+    let log = files_in(&killed).into_keys().find(|name| name.to_string_lossy().ends_with("-a.wal")).unwrap();
+    let refusals = count_refused_corruptions(&killed.join(log), &whole).await;
+    assert!(refusals > 20, "{refusals}");
 }
 
-/// Returns how many of 200 corruptions prevent opening the file. After all others, its contents must be unchanged.
-async fn count_refused_corruptions(path: &Path, whole: &VoterFile) -> u32 {
-    let good = std::fs::read(path).unwrap();
+fn files_in(dir: &Path) -> BTreeMap<OsString, Vec<u8>> {
+    let entries = std::fs::read_dir(dir).unwrap().flatten();
+    entries.filter_map(|entry| Some((entry.file_name(), std::fs::read(entry.path()).ok()?))).collect()
+}
+
+fn write_files(dir: &Path, files: &BTreeMap<OsString, Vec<u8>>) {
+    std::fs::create_dir_all(dir).unwrap();
+    files.iter().for_each(|(name, bytes)| std::fs::write(dir.join(name), bytes).unwrap());
+}
+
+/// Returns how many of about 200 corruptions of a file prevent opening. After all others, the contents must be unchanged.
+async fn count_refused_corruptions(file: &Path, whole: &VoterFile) -> u32 {
+    let dir = file.parent().unwrap();
+    let medium = Medium::File(dir.join("directory.redb"));
+    let files = files_in(dir);
+    let good = std::fs::read(file).unwrap();
     let used: Vec<usize> = (0..good.len()).filter(|at| good[*at] != 0).collect();
     let all = |kept: &VoterFile| kept.directory.parts().map(|part| part.encode()).collect::<Vec<_>>();
     let mut refusals = 0;
-    for at in used.iter().step_by(used.len() / 200) {
+    for at in used.iter().step_by((used.len() / 200).max(1)) {
         let mut bad = good.clone();
         bad[*at] ^= 0x10;
-        std::fs::write(path, &bad).unwrap();
-        match open(&Medium::File(path.to_owned()), Arc::new(watch::Sender::new(0))) {
+        std::fs::write(file, &bad).unwrap();
+        match open(&medium, Arc::new(watch::Sender::new(0))) {
             Err(error) => {
                 assert!(error.to_string().contains("directory.redb"), "{error}");
                 refusals += 1;
@@ -178,11 +200,12 @@ async fn count_refused_corruptions(path: &Path, whole: &VoterFile) -> u32 {
             Ok((mut log, _)) => {
                 assert_eq!(log.read_vote().await.unwrap(), Some(Vote::new(4, 2)), "byte {at}");
                 log.close().await;
-                let kept = VoterFile::read(&Medium::File(path.to_owned())).unwrap();
+                let kept = VoterFile::read(&medium).unwrap();
                 assert_eq!((kept.last, kept.committed), (whole.last, whole.committed), "byte {at}");
                 assert_eq!(all(&kept), all(whole), "byte {at}");
             }
         }
+        write_files(dir, &files);
     }
     refusals
 }
@@ -224,8 +247,8 @@ async fn survivor(dir: &Path) -> std::path::PathBuf {
     let entries = [first, entry(1, vec![founding()]), entry(2, vec![create(1)]), entry(3, vec![create(2)])];
     log.save_committed(Some(entries[2].log_id)).await.unwrap();
     log.blocking_append(entries).await.unwrap();
-    // Copy the file as it would be if the agent were killed now.
-    std::fs::copy(dir.join("directory.redb"), dir.join("killed.redb")).unwrap();
+    // Copy the files as they would be if the agent were killed now.
+    write_files(&dir.join("killed"), &files_in(dir));
     log.close().await;
     dir.join("directory.redb")
 }
@@ -290,10 +313,11 @@ async fn a_rebuilt_group_has_one_voter_and_later_terms() {
 }
 
 #[test]
-fn only_the_owner_can_access_the_file() {
+fn only_the_owner_can_access_the_files() {
     use std::os::unix::fs::PermissionsExt;
     let dir = tempfile::tempdir().unwrap();
     drop(open_in(dir.path()));
-    let about = std::fs::metadata(dir.path().join("directory.redb")).unwrap();
-    assert_eq!(about.permissions().mode() & 0o777, 0o600);
+    let files = std::fs::read_dir(dir.path()).unwrap().flatten();
+    let modes = Vec::from_iter(files.map(|file| file.metadata().unwrap().permissions().mode() & 0o777));
+    assert_eq!(modes, [0o600; 3]);
 }

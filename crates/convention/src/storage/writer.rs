@@ -4,8 +4,9 @@
 //!   meanwhile, so this host neither votes nor leads. Every other failure is permanent, including a failed fsync.
 
 use super::{
-    LogEntry, LogId, SnapshotMeta, Vote,
-    file::{CACHE_BYTES, FoundFile, OpenError, index_of, put, read_all},
+    LogEntry, LogId, OpenError, SnapshotMeta, Vote,
+    file::{FoundFile, index_of},
+    journal::Journal,
     pending::PendingWrites,
 };
 use odeon_cluster::{
@@ -19,7 +20,6 @@ use odeon_sys::{
     task::boxed,
 };
 use parking_lot::Mutex;
-use redb::Database;
 use std::{
     fmt, io,
     sync::{
@@ -62,7 +62,7 @@ pub(super) enum Write {
         part: SnapshotPart,
         done: WriteDone,
     },
-    /// Causes a transaction, which writes the commit index. It is not acknowledged.
+    /// Causes a commit, which writes the commit index. It is not acknowledged.
     Committed,
     /// Closes the file. Nothing is written afterwards.
     Close {
@@ -105,7 +105,7 @@ pub(crate) struct Store {
 /// The state that the store and its writer share.
 #[derive(Debug, Default)]
 struct WriterState {
-    /// Written with the next transaction. Raft does not wait for it, because it only avoids reapplying entries and reveals forks.
+    /// Written with the next commit. Raft does not wait for it, because it only avoids reapplying entries and reveals forks.
     committed: Mutex<Option<LogId>>,
     /// Whether a write is waiting for disk space.
     full: AtomicBool,
@@ -130,14 +130,11 @@ impl fmt::Debug for WriterHandle {
 impl Store {
     /// Opens or creates the file and starts the writer thread, which exits when the last clone is dropped.
     pub(super) fn open(medium: &Medium) -> Result<(Self, FoundFile), OpenError> {
-        let path = medium.path();
-        let file = |source: redb::Error| OpenError::File { path: path.to_owned(), source };
-        let database = medium.open_with_allowance(CACHE_BYTES).map_err(|error| file(error.into()))?;
-        let found = read_all(&database, path)?;
+        let (journal, found) = Journal::open(medium)?;
         let shared = Arc::new(WriterState { committed: Mutex::new(found.committed), ..WriterState::default() });
         let writer = StoreWriter {
             medium: medium.clone(),
-            database: Some(database),
+            journal,
             pending: PendingWrites::new(&found),
             failed: false,
             shared: shared.clone(),
@@ -148,7 +145,7 @@ impl Store {
                 std::thread::Builder::new()
                     .name("odeon-storage".into())
                     .spawn(move || writer.run(&queue))
-                    .map_err(|error| file(redb::Error::Io(error)))?;
+                    .map_err(|error| OpenError::file(medium, error.into()))?;
                 WriterHandle::Thread(writes)
             }
             Medium::Simulated(disk) => {
@@ -224,8 +221,7 @@ impl Store {
 
 struct StoreWriter {
     medium: Medium,
-    /// `None` after a failure, because redb must then reopen the file.
-    database: Option<Database>,
+    journal: Journal,
     pending: PendingWrites,
     /// Whether a write has failed permanently. Later writes would leave a gap.
     failed: bool,
@@ -333,20 +329,20 @@ impl StoreWriter {
             };
             ended.into_iter().for_each(|write| write.finish(&result));
         }
+        if closing.is_some()
+            && !self.failed
+            && let Err(error) = self.journal.close()
+        {
+            tracing::warn!(%error, "failed to close the name directory file; the next start replays its write-ahead log");
+        }
         closing.map_or(WriteProgress::Done, WriteProgress::Closing)
     }
 
-    /// Writes the next group of pending writes in one transaction.
+    /// Writes the next group of pending writes in one commit.
     fn commit(&mut self) -> Result<(), redb::Error> {
         let Some(group) = self.pending.next().filter(|_| !self.failed) else { return Err(redb::Error::PreviousIo) };
-        let database = match self.database.take() {
-            Some(database) => database,
-            None => self.medium.open_with_allowance(CACHE_BYTES)?,
-        };
         let committed = self.shared.committed.lock().filter(|_| group.is_whole);
-        put(&database, &group, committed)?;
-        self.database = Some(database);
-        Ok(())
+        self.journal.commit(&group, committed)
     }
 }
 

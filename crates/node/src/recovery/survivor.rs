@@ -222,7 +222,7 @@ impl Survivor {
         let files = files.unwrap_or_else(|| HostFiles::of(path));
         let opened = now();
         // Opening the file writes to it.
-        let written = fs::metadata(data.directory_file()).and_then(|file| file.modified()).ok();
+        let written = last_write(&data);
         finish_recovery(&data).map_err(|error| match error {
             FinishRecoveryError::Log(error) => RecoverError::Log(error.to_string()),
             FinishRecoveryError::Data(error) => RecoverError::Data(error),
@@ -375,6 +375,15 @@ impl Survivor {
     }
 }
 
+/// Returns when the Raft log or its write-ahead log was last modified.
+fn last_write(data: &DataDir) -> Option<SystemTime> {
+    let file = data.directory_file();
+    let in_folder = fs::read_dir(file.parent()?).ok()?.flatten();
+    let logs = in_folder.filter(|entry| entry.file_name().to_string_lossy().starts_with("directory-"));
+    let paths = logs.map(|entry| entry.path()).chain([file]);
+    paths.filter_map(|path| fs::metadata(path).ok()?.modified().ok()).max()
+}
+
 fn read_log(log: &Medium) -> Result<VoterFile, RecoverError> {
     VoterFile::read(log).map_err(|error| RecoverError::Log(error.to_string()))
 }
@@ -454,7 +463,8 @@ mod tests {
     fn looking_at_a_survivor_keeps_the_time_of_its_last_write() {
         let dir = voter();
         let time = SystemTime::UNIX_EPOCH + Duration::from_secs(1000);
-        fs::File::open(dir.path().join("directory.redb")).unwrap().set_modified(time).unwrap();
+        fs::File::open(dir.path().join("directory.redb")).unwrap().set_modified(SystemTime::UNIX_EPOCH).unwrap();
+        fs::File::create(dir.path().join("directory-1-a.wal")).unwrap().set_modified(time).unwrap();
         for _ in 0..2 {
             assert_eq!(Survivor::read(dir.path(), false, None).unwrap().kept().written, Some(time));
         }

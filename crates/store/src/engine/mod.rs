@@ -21,7 +21,6 @@ mod error;
 mod file;
 mod layer;
 mod layers;
-mod log;
 mod ranges;
 mod record;
 mod rewrite;
@@ -39,16 +38,17 @@ pub(crate) use totals::Totals;
 use batch::Frame;
 use checkpoint::Checkpoints;
 use file::{FileMeta, StateFile};
-use log::{LogLoss, Space, StoredLog, WriteAheadLog};
 use odeon_cluster::states::{Condition, ReplicaMark};
 use odeon_protocol::ConventionId;
 use odeon_sys::{
     clock::unix_now,
     medium::Medium,
     reserve::{self, Loan},
+    wal::{LogLoss, LogName, Space, StoredLog, WriteAheadLog},
 };
 use std::{mem, path::Path, sync::Arc};
 
+const LOG_PREFIX: &str = "states";
 /// A checkpoint begins when the log has this size.
 const CHECKPOINT_BYTES: u64 = 8 << 20;
 /// If the log reaches this size during a checkpoint, commits wait for the checkpoint. The saves of both files are also in memory.
@@ -82,7 +82,8 @@ impl Engine {
         salvage::finish(medium)?;
         let file = Arc::new(StateFile::open(medium)?);
         let mut meta = file.prepare(owner)?;
-        let stored = StoredLog::open(medium, meta.id, meta.sequence)?;
+        let log_name = LogName { prefix: LOG_PREFIX, id: meta.id };
+        let stored = StoredLog::open(medium, log_name, meta.sequence)?;
         let mut layers = replay(&file, &stored, &mut meta.mark)?;
         let loss = stored.loss(meta.is_open);
         if loss.is_some() {
@@ -97,7 +98,7 @@ impl Engine {
             Some(_) => stored.set_aside()?,
             None => stored.remove()?,
         }
-        let log = WriteAheadLog::create(medium, meta.id, meta.sequence)?;
+        let log = WriteAheadLog::create(medium, log_name, meta.sequence)?;
         meta.is_open = true;
         file.checkpoint([], Some(&meta))?;
         let layers = Snapshot::new(file.read()?);
@@ -116,6 +117,11 @@ impl Engine {
         &self.totals
     }
 
+    /// Returns the number of the last commit.
+    pub(crate) const fn commits(&self) -> u64 {
+        self.log.sequence()
+    }
+
     /// Returns why saves were lost, if opening found that.
     pub(crate) const fn loss(&self) -> Option<LogLoss> {
         self.loss
@@ -128,7 +134,7 @@ impl Engine {
 
     /// Returns whether the log takes more saves without a checkpoint.
     pub(crate) fn log_has_room(&self) -> bool {
-        self.log.len() < LOG_BYTES_MAX
+        self.log.active_bytes() < LOG_BYTES_MAX
     }
 
     /// Returns the committed states. A clone keeps its contents while the engine changes.
@@ -185,7 +191,7 @@ impl Engine {
 
     /// Returns whether [`Self::maintain`] has work to do now or later.
     pub(crate) fn needs_maintenance(&self) -> bool {
-        self.log.len() > 0 || self.layers.frozen().is_some() || self.is_wasteful()
+        self.log.active_bytes() > 0 || self.layers.frozen().is_some() || self.is_wasteful()
     }
 
     /// Finishes, retries or begins a checkpoint, and compacts the file. Call it between commits, and regularly while idle.
@@ -211,8 +217,8 @@ impl Engine {
             let _loan = self.borrow_space();
             return self.compact();
         }
-        let is_due = self.log.len() >= CHECKPOINT_BYTES || is_idle || self.log.is_out_of_space();
-        if is_due && self.log.len() > 0 {
+        let is_due = self.log.active_bytes() >= CHECKPOINT_BYTES || is_idle || self.log.is_out_of_space();
+        if is_due && self.log.active_bytes() > 0 {
             self.rotate();
         }
         Ok(())
@@ -271,13 +277,13 @@ impl Engine {
         for _ in 0..2 {
             self.checkpoints.wait();
             self.finish_checkpoint()?;
-            if self.layers.frozen().is_none() && self.log.len() > 0 {
+            if self.layers.frozen().is_none() && self.log.active_bytes() > 0 {
                 self.rotate();
             }
         }
         self.checkpoints.wait();
         self.finish_checkpoint()?;
-        match self.layers.frozen().is_none() && self.log.len() == 0 {
+        match self.layers.frozen().is_none() && self.log.active_bytes() == 0 {
             true => Ok(()),
             false => Err(EngineError::Unwritable(self.checkpoints.fault().unwrap_or("the log failed").to_owned())),
         }

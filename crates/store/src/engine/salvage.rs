@@ -5,17 +5,19 @@
 //! from it until an operator has adopted it.
 
 use super::{
-    CHECKPOINT_BYTES, Outcome,
+    CHECKPOINT_BYTES, LOG_PREFIX, Outcome,
     batch::Frame,
     file::{FileContents, FileMeta, StateFile, StoredSave},
-    log::StoredLog,
     record::{Body, Entry, Head, checksum},
     rewrite::ENTRY_BYTES,
     set_aside,
 };
 use odeon_cluster::states::{Condition, ReplicaMark, StateBytes};
 use odeon_protocol::ConventionId;
-use odeon_sys::medium::Medium;
+use odeon_sys::{
+    medium::Medium,
+    wal::{LogName, StoredLog},
+};
 use redb::StorageBackend;
 use std::{collections::BTreeMap, sync::Arc};
 
@@ -33,7 +35,7 @@ pub(crate) fn salvage(medium: &Medium, owner: ConventionId, generation: u64) -> 
     if draft.size().is_some() {
         draft.remove()?;
     }
-    let logs = StoredLog::ids(medium).into_iter().map(|id| StoredLog::open(medium, id, 0));
+    let logs = LogName::all(medium, LOG_PREFIX).into_iter().map(|name| StoredLog::open(medium, name, 0));
     let logs = logs.collect::<Result<Vec<_>, _>>()?;
     let mark = ReplicaMark { condition: Condition::Lost, generation, watermark: 0 };
     // A partial copy would take the space that the operator is about to free.

@@ -25,7 +25,7 @@ const REOPEN_DELAY_MAX: Duration = Duration::from_secs(16);
 const PROBE_INTERVAL: Duration = Duration::from_millis(500);
 /// The replica checks at most this often that its files still exist.
 const FILE_CHECK_INTERVAL: Duration = Duration::from_millis(250);
-/// A replica is idle after this long without a change.
+/// A replica is idle after this long without a commit.
 const IDLE_AFTER: Duration = Duration::from_secs(1);
 const SNAPSHOTS_MAX: usize = 4;
 /// A snapshot keeps the file from reusing space, so it expires if it is not read.
@@ -81,6 +81,8 @@ pub(super) struct LocalReplica {
     fault: Option<Fault>,
     failed_writes: u64,
     changed_at: Time,
+    /// The commit of a load changes no state, but a save usually follows it.
+    committed_at: Time,
     next_file_check: Time,
     snapshots: BTreeMap<u64, (Snapshot, Time)>,
     purge: Option<Purge>,
@@ -121,6 +123,7 @@ impl LocalReplica {
             fault: None,
             failed_writes: 0,
             changed_at: now(),
+            committed_at: now(),
             next_file_check: now(),
             snapshots: BTreeMap::new(),
             purge: None,
@@ -390,7 +393,11 @@ impl LocalReplica {
     fn with_engine<T>(&mut self, work: impl FnOnce(&mut Engine) -> Result<T, EngineError>) -> Result<T, ReplicaError> {
         let engine = self.engine.as_mut().ok_or(ReplicaError::NotOpen)?;
         let digest = engine.totals().digest;
+        let commits = engine.commits();
         let outcome = guarded(|| work(engine));
+        if engine.commits() != commits {
+            self.committed_at = now();
+        }
         if engine.totals().digest != digest {
             self.changed_at = now();
             *self.metrics.states.lock() = engine.totals().by_type.clone();
@@ -459,7 +466,7 @@ impl LocalReplica {
             _ = self.purge(before, Some(&after));
         }
         if self.engine.is_some() {
-            let is_idle = now().since(self.changed_at) >= IDLE_AFTER;
+            let is_idle = now().since(self.committed_at) >= IDLE_AFTER;
             _ = self.with_engine(|engine| engine.maintain(is_idle));
         }
     }
@@ -517,67 +524,4 @@ impl LocalReplica {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-    use odeon_cluster::states::SaveId;
-    use odeon_sys::medium::SimulatedDisk;
-
-    #[test]
-    fn a_file_that_is_removed_from_a_running_replica_is_written_again() {
-        let id = SaveId { epoch: 1, number: 1 };
-        let save = |size: usize| StateSave {
-            name: size.to_string().into(),
-            id,
-            type_name: "t".into(),
-            at: 5,
-            state: Some(vec![7; size].into()),
-        };
-        for (file, stops) in (0..3).flat_map(|file| [(file, false), (file, true)]) {
-            let folder = tempfile::tempdir().unwrap();
-            let medium = Medium::File(folder.path().join("states.redb"));
-            let start = || LocalReplica::new(medium.clone(), NodeId(1), ConventionId(1), Arc::default());
-            let mark = ReplicaMark { condition: Condition::Complete, generation: 3, watermark: 4 };
-            let mut replica = start();
-            for size in [1, 100_000] {
-                replica.close();
-                replica.open().unwrap();
-                replica.with_engine(|engine| engine.commit(|batch| batch.copy(&save(size)))).unwrap();
-            }
-            replica.with_engine(|engine| engine.set_mark(mark)).unwrap();
-            let digest = replica.summary().report.digest;
-            let mut names = medium.siblings();
-            names.sort();
-            medium.sibling(&names[file]).remove().unwrap();
-
-            if stops {
-                replica.close();
-            } else {
-                replica.maintain();
-            }
-            drop(replica);
-            let mut replica = start();
-            assert_eq!(replica.open().unwrap(), mark, "{}", names[file]);
-            assert_eq!(replica.summary().report.digest, digest);
-            let page = replica.with_engine(|engine| engine.snapshot().page(None, false)).unwrap();
-            assert!(page.into_iter().filter_map(|(_, record)| record.save).eq([1, 100_000].map(save)));
-            assert_eq!(medium.siblings().len(), 3);
-        }
-    }
-
-    #[test]
-    fn a_large_purge_is_spread_over_several_turns() {
-        let medium = Medium::Simulated(SimulatedDisk::default());
-        let mut replica = LocalReplica::new(medium, NodeId(1), ConventionId(1), Arc::default());
-        let id = SaveId { epoch: 1, number: 1 };
-        let tombstone =
-            |key: usize| StateSave { name: key.to_string().into(), id, type_name: "t".into(), at: 5, state: None };
-        let fill = |batch: &mut Batch<'_>| (0..PURGES_PER_COMMIT + 7).try_for_each(|key| batch.copy(&tombstone(key)));
-        replica.open().unwrap();
-        replica.with_engine(|engine| engine.commit(fill)).unwrap();
-        replica.purge(7200, None).unwrap();
-        assert_eq!(replica.summary().report.old_tombstones, 7);
-        replica.purge.as_mut().unwrap().next_at = now();
-        replica.maintain();
-        assert!(replica.summary().report.old_tombstones == 0 && replica.purge.is_none());
-    }
-}
+mod tests;

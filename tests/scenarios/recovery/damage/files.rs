@@ -108,7 +108,7 @@ fn one_of_three_hosts_is_repaired_or_joins_again() {
         let (file, case) = damage_and_end(seed, damaged);
         damaged.again(&worker());
         if !damaged.answers_or_ends("health") {
-            assert!(["identity.json", "directory.redb"].contains(&&*file), "{case}: {}", damaged.log());
+            assert!(file == "identity.json" || file.starts_with("directory"), "{case}: {}", damaged.log());
             fs::rename(&damaged.data, damaged.data.with_extension("aside")).expect("it is there");
             first.json(&["evict", "h3", "--force"]);
             damaged.again(&[&["--join", &peer, "--token", &token][..], &worker()].concat());

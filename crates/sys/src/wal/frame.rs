@@ -4,6 +4,8 @@
 //! frame = checksum (16 bytes) | sequence (8) | length (4) | payload | zeros up to the end of a block
 //! ```
 
+use super::LogName;
+
 pub(super) const BLOCK_BYTES: u64 = 4096;
 const CHECKSUM_BYTES: usize = 16;
 pub(super) const HEADER_BYTES: usize = CHECKSUM_BYTES + 8 + 4;
@@ -19,12 +21,12 @@ pub(super) enum Layout {
 impl Layout {
     pub(super) const ALL: [Self; 2] = [Self::Blocks, Self::Sectors];
 
-    pub(super) fn names(self, id: u64) -> [String; 2] {
+    pub(super) fn names(self, LogName { prefix, id }: LogName) -> [String; 2] {
         let extension = match self {
             Self::Blocks => "wal",
             Self::Sectors => "log",
         };
-        ["a", "b"].map(|letter| format!("states-{id:016x}-{letter}.{extension}"))
+        ["a", "b"].map(|letter| format!("{prefix}-{id:016x}-{letter}.{extension}"))
     }
 
     /// Returns the space of a frame.
@@ -38,8 +40,8 @@ impl Layout {
 }
 
 /// Returns the id in the name of a log's file.
-pub(super) fn id_in(name: &str) -> Option<u64> {
-    u64::from_str_radix(name.strip_prefix("states-")?.split_once('-')?.0, 16).ok()
+pub(super) fn id_in(name: &str, prefix: &str) -> Option<u64> {
+    u64::from_str_radix(name.strip_prefix(prefix)?.strip_prefix('-')?.split_once('-')?.0, 16).ok()
 }
 
 /// The checksum includes the id, which users do not know, so that no state can contain a valid frame.
@@ -67,7 +69,7 @@ pub(super) fn end_mark(id: u64) -> Vec<u8> {
 }
 
 /// What the first bytes of a frame claim.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Debug)]
 pub(super) struct Header {
     pub(super) sequence: u64,
     pub(super) payload_bytes: usize,

@@ -1,30 +1,30 @@
 //! Reads the log that an earlier run has left. Only one frame is in memory at a time.
 
 use super::{
-    GROWTH_BYTES_MIN,
+    GROWTH_BYTES_MIN, LogName,
     frame::{self, HEADER_BYTES, Header, Layout},
 };
-use odeon_sys::medium::Medium;
+use crate::medium::Medium;
 use redb::StorageBackend;
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    io,
-};
+use std::{collections::BTreeMap, io};
 
 /// A sequence number that is further ahead comes from an old payload, so its checksum is not computed.
 const FRAMES_MAX: u64 = 1 << 40;
 
 /// Why a log lacks commits, or may lack some.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub(crate) enum LogLoss {
+pub enum LogLoss {
+    /// This many frames are not intact.
     #[error("{0} commits are damaged or missing in its write-ahead log")]
     Commits(u64),
+    /// A file is not whole.
     #[error("its write-ahead log is missing or truncated after a crash")]
     Files,
 }
 
 /// The files of one log, and the places of their intact frames.
-pub(in crate::engine) struct StoredLog {
+#[derive(Debug)]
+pub struct StoredLog {
     id: u64,
     /// Frames up to this number are ignored.
     after: u64,
@@ -34,6 +34,7 @@ pub(in crate::engine) struct StoredLog {
     frames: BTreeMap<u64, Place>,
 }
 
+#[derive(Debug)]
 struct StoredFile {
     medium: Medium,
     file: Box<dyn StorageBackend>,
@@ -41,7 +42,7 @@ struct StoredFile {
     is_whole: bool,
 }
 
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, Debug)]
 struct Place {
     file: usize,
     offset: u64,
@@ -49,16 +50,11 @@ struct Place {
 }
 
 impl StoredLog {
-    /// Returns the ids of all logs in the folder.
-    pub(in crate::engine) fn ids(beside: &Medium) -> BTreeSet<u64> {
-        beside.siblings().iter().filter_map(|name| frame::id_in(name)).collect()
-    }
-
     /// Finds the intact frames whose numbers are above `after`, including those that follow a damaged one.
-    pub(in crate::engine) fn open(beside: &Medium, id: u64, after: u64) -> io::Result<Self> {
-        let mut log = Self { id, after, last: after, files: Vec::new(), frames: BTreeMap::new() };
+    pub fn open(beside: &Medium, name: LogName, after: u64) -> io::Result<Self> {
+        let mut log = Self { id: name.id, after, last: after, files: Vec::new(), frames: BTreeMap::new() };
         for layout in Layout::ALL {
-            for medium in layout.names(id).map(|name| beside.sibling(&name)) {
+            for medium in layout.names(name).map(|name| beside.sibling(&name)) {
                 let Some(size) = medium.size() else { continue };
                 let is_whole = layout == Layout::Sectors && size >= GROWTH_BYTES_MIN;
                 log.files.push(StoredFile { file: medium.open_raw()?, medium, is_whole });
@@ -108,12 +104,15 @@ impl StoredLog {
         Ok(frame::is_intact(self.id, &bytes).then(|| bytes.split_off(HEADER_BYTES)))
     }
 
-    pub(in crate::engine) const fn last(&self) -> u64 {
+    /// Returns the last sequence number that was used.
+    #[must_use]
+    pub const fn last(&self) -> u64 {
         self.last
     }
 
-    /// Returns what is lost. A log is expected unless the engine was shut down cleanly.
-    pub(in crate::engine) fn loss(&self, is_expected: bool) -> Option<LogLoss> {
+    /// Returns what is lost. A log is expected unless its owner was shut down cleanly.
+    #[must_use]
+    pub fn loss(&self, is_expected: bool) -> Option<LogLoss> {
         match self.last - self.after - self.frames.len() as u64 {
             0 if is_expected && self.files.iter().filter(|file| file.is_whole).count() < 2 => Some(LogLoss::Files),
             0 => None,
@@ -122,17 +121,18 @@ impl StoredLog {
     }
 
     /// Returns the payloads in order.
-    pub(in crate::engine) fn payloads(&self) -> impl Iterator<Item = io::Result<Vec<u8>>> {
+    pub fn payloads(&self) -> impl Iterator<Item = io::Result<Vec<u8>>> {
         let changed = || io::Error::other("the write-ahead log has changed while it was being read");
         self.frames.values().map(move |place| self.read(*place)?.ok_or_else(changed))
     }
 
-    pub(in crate::engine) fn remove(self) -> io::Result<()> {
+    /// Removes the files.
+    pub fn remove(self) -> io::Result<()> {
         self.files.iter().try_for_each(|file| file.medium.remove())
     }
 
-    /// Keeps the files under names that the engine ignores.
-    pub(in crate::engine) fn set_aside(self) -> io::Result<()> {
+    /// Keeps the files under names that their owner ignores.
+    pub fn set_aside(self) -> io::Result<()> {
         self.files.iter().try_for_each(|file| file.medium.rename(&format!("damaged-{}", file.medium.name())))
     }
 }

@@ -1,4 +1,4 @@
-//! The write-ahead log: two files, of which one takes frames while a checkpoint empties the other.
+//! A write-ahead log: two files, of which one takes frames while a checkpoint empties the other.
 //!
 //! ```text
 //! file = frame | frame | … | seal | unused blocks | end mark | end mark
@@ -15,12 +15,12 @@
 mod frame;
 mod stored;
 
-pub(super) use stored::{LogLoss, StoredLog};
+pub use stored::{LogLoss, StoredLog};
 
+use crate::medium::Medium;
 use frame::{BLOCK_BYTES, Layout};
-use odeon_sys::medium::Medium;
 use redb::StorageBackend;
-use std::io;
+use std::{collections::BTreeSet, io};
 
 /// There are two marks, so that damage to one is not taken for a cut.
 const END_BYTES: u64 = 2 * BLOCK_BYTES;
@@ -34,13 +34,40 @@ const RESERVE_BYTES: u64 = 256 << 10;
 
 /// Which space a frame may use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Space {
+pub enum Space {
+    /// It has to leave the reserve free.
     Ordinary,
+    /// It may use all space.
     Reserve,
 }
 
+/// Identifies a log among the files of its folder.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct LogName {
+    /// What the names of its files begin with.
+    pub prefix: &'static str,
+    /// A number that users cannot guess.
+    pub id: u64,
+}
+
+impl LogName {
+    /// Returns the names of all logs in the folder that have this prefix.
+    #[must_use]
+    pub fn all(beside: &Medium, prefix: &'static str) -> Vec<Self> {
+        let ids = BTreeSet::from_iter(beside.siblings().iter().filter_map(|name| frame::id_in(name, prefix)));
+        ids.into_iter().map(|id| Self { prefix, id }).collect()
+    }
+
+    /// Removes the files that exist.
+    pub fn discard(self, beside: &Medium) {
+        let files = Layout::Blocks.names(self).map(|name| beside.sibling(&name));
+        files.iter().filter(|file| file.size().is_some()).for_each(|file| _ = file.remove());
+    }
+}
+
 /// See the module documentation.
-pub(super) struct WriteAheadLog {
+#[derive(Debug)]
+pub struct WriteAheadLog {
     files: [LogFile; 2],
     active: usize,
     /// Where the next frame goes in the active file.
@@ -60,6 +87,7 @@ enum Failure {
     Write(u64),
 }
 
+#[derive(Debug)]
 struct LogFile {
     medium: Medium,
     file: Box<dyn StorageBackend>,
@@ -102,32 +130,38 @@ impl LogFile {
 
 impl WriteAheadLog {
     /// Creates empty files. Earlier ones must have been removed.
-    pub(super) fn create(beside: &Medium, id: u64, sequence: u64) -> io::Result<Self> {
+    pub fn create(beside: &Medium, name: LogName, sequence: u64) -> io::Result<Self> {
+        let id = name.id;
         let create = |name: &str| -> io::Result<LogFile> {
             let medium = beside.sibling(name);
             let mut file = LogFile { file: medium.open_raw()?, medium, allocated: 0, end_mark: frame::end_mark(id) };
             file.allocate(GROWTH_BYTES_MIN)?;
             Ok(file)
         };
-        let [first, second] = Layout::Blocks.names(id);
+        let [first, second] = Layout::Blocks.names(name);
         Ok(Self { files: [create(&first)?, create(&second)?], active: 0, offset: 0, sequence, id, failure: None })
     }
 
     /// Returns the bytes in the active file.
-    pub(super) const fn len(&self) -> u64 {
+    #[must_use]
+    pub const fn active_bytes(&self) -> u64 {
         self.offset
     }
 
-    pub(super) const fn sequence(&self) -> u64 {
+    /// Returns the number of the last frame.
+    #[must_use]
+    pub const fn sequence(&self) -> u64 {
         self.sequence
     }
 
-    pub(super) const fn is_out_of_space(&self) -> bool {
+    /// Returns whether the last frame has failed because the file could not grow.
+    #[must_use]
+    pub const fn is_out_of_space(&self) -> bool {
         matches!(self.failure, Some(Failure::NoSpace(_)))
     }
 
     /// Writes and syncs a frame.
-    pub(super) fn append(&mut self, payload: &[u8], space: Space) -> io::Result<()> {
+    pub fn append(&mut self, payload: &[u8], space: Space) -> io::Result<()> {
         let log = &mut self.files[self.active];
         let encoded = frame::encode(self.id, self.sequence + 1, payload);
         let size = encoded.len() as u64;
@@ -149,7 +183,7 @@ impl WriteAheadLog {
     }
 
     /// Grows the active file so that the frame that failed last would fit.
-    pub(super) fn allocate_for_retry(&mut self) -> io::Result<()> {
+    pub fn allocate_for_retry(&mut self) -> io::Result<()> {
         let (Some(Failure::NoSpace(size)) | Some(Failure::Write(size))) = self.failure else { return Ok(()) };
         self.files[self.active].allocate(self.offset + size + TAIL_BYTES + RESERVE_BYTES)
     }
@@ -157,7 +191,7 @@ impl WriteAheadLog {
     /// Switches to the other file, whose frames a checkpoint must have covered. Returns the last sequence number in the previous file.
     ///
     /// It refuses while a failed frame waits to be overwritten, because the log would then have two frames with one number.
-    pub(super) fn rotate(&mut self) -> Option<u64> {
+    pub fn rotate(&mut self) -> Option<u64> {
         if matches!(self.failure, Some(Failure::Write(_))) {
             return None;
         }
@@ -167,7 +201,7 @@ impl WriteAheadLog {
     }
 
     /// Returns the space of both files to the file system. A checkpoint must have covered all frames.
-    pub(super) fn shrink(&mut self) -> io::Result<()> {
+    pub fn shrink(&mut self) -> io::Result<()> {
         for log in &mut self.files {
             log.end_at(GROWTH_BYTES_MIN)?;
             log.file.set_len(GROWTH_BYTES_MIN)?;
@@ -175,16 +209,19 @@ impl WriteAheadLog {
         Ok(())
     }
 
-    pub(super) fn lacks_a_file(&self) -> bool {
+    /// Returns whether a file was removed from outside.
+    #[must_use]
+    pub fn lacks_a_file(&self) -> bool {
         self.files.iter().any(|log| log.medium.size().is_none())
     }
 
     /// Removes the files that still exist.
-    pub(super) fn discard(&self) {
+    pub fn discard(&self) {
         self.files.iter().for_each(|log| _ = log.medium.remove());
     }
 
-    pub(super) fn remove(self) -> io::Result<()> {
+    /// Removes the files. A checkpoint must have covered all frames.
+    pub fn remove(self) -> io::Result<()> {
         self.files.iter().try_for_each(|log| log.medium.remove())
     }
 }
