@@ -5,8 +5,6 @@ use odeon_protocol::limits::IDEMPOTENCY_KEY_BYTES_MAX;
 use serde_json::{Value, json};
 
 pub(super) const DURATION: &str = r"^([0-9]{1,12}(\.[0-9]*)?|\.[0-9]+)(ms|s|m|h|d)$";
-/// The lists whose `after` is a due time and a name. In the others it is a name, so any string is valid.
-const ORDERED_BY_DUE_TIME: [&str; 3] = ["/v1/reminders", "/v1/tasks", "/v1/deliveries"];
 
 /// Describes the placeholders of a path and the other parameters of its route.
 pub(super) fn describe(path: &str, others: &[&str]) -> Value {
@@ -19,9 +17,6 @@ pub(super) fn describe(path: &str, others: &[&str]) -> Value {
         let place = if name == IDEMPOTENCY_KEY { "header" } else { "query" };
         let (schema, description) = meaning(name);
         let mut parameter = json!({ "name": name, "in": place, "required": name != *marked, "schema": schema, "description": description });
-        if name == "after" && ORDERED_BY_DUE_TIME.contains(&path) {
-            parameter["schema"]["pattern"] = "^[0-9]{1,19} ".into();
-        }
         // A form sends its empty fields too.
         if matches!(name, "after" | "level" | "limit" | "since" | "sort" | "stuck") {
             parameter["allowEmptyValue"] = true.into();
