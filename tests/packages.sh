@@ -41,4 +41,5 @@ check --package odeon-cli
 # A user's crate that depends on `odeon` alone.
 cargo new --quiet --vcs none --lib user
 echo 'odeon = "*"' >>user/Cargo.toml
+echo 'pub use odeon;' >user/src/lib.rs
 check --package user
