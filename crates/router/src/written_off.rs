@@ -50,7 +50,7 @@ pub(super) const fn message_back(returned: &Header) -> MessageKey {
     MessageKey { sender: returned.to, flow: returned.flow, sequence: returned.sequence }
 }
 
-/// The latest destinations of a flow whose messages were held for a name.
+/// The latest destinations of a flow whose messages were routed by name.
 #[derive(Clone, Copy, Debug, Default)]
 struct SentOn {
     /// The destination and sequence number of the latest message.
@@ -183,7 +183,7 @@ impl WrittenOff {
         }
     }
 
-    /// Records that a message which was held for its name is sent to `place`.
+    /// Records that a message which is routed by name is sent to `place`.
     pub(super) fn sent_on(&mut self, message: &Header, place: Direct, now: Time) {
         if message.flow == 0 {
             return;
@@ -239,7 +239,7 @@ impl WrittenOff {
         })
     }
 
-    /// Returns the destination of a message, if it is the latest one of its flow that was held for a name.
+    /// Returns the destination of a message, if it is the latest one of its flow that was routed by name.
     pub(super) fn destination(&self, key: MessageKey) -> Option<Direct> {
         let (place, latest) = self.sent_on.get(&(key.sender, key.flow))?.message?;
         (latest == key.sequence).then_some(place)

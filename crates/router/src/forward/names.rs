@@ -143,8 +143,8 @@ impl Router {
         self.give_back(frame, why);
     }
 
-    /// Records the destination of a held message, or that a fence has no destination. Earlier messages of the flow that come back after
-    /// this count as overtaken.
+    /// Records the destination of a message that is routed by name, or that a fence has no destination. Earlier messages of the flow
+    /// that come back after this count as overtaken.
     pub(super) fn follow(&mut self, header: &Header, was: Direct, turn: HoldTurn, place: Direct) {
         if !self.is_of_this_start(header.from) || header.has(flags::TROUPE) || header.kind == Kind::Signal {
             return;
