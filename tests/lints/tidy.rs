@@ -206,6 +206,20 @@ fn product_lines(text: &str) -> impl Iterator<Item = (usize, &str)> {
         .map(|(at, line)| (at + 1, line))
 }
 
+/// `cargo package` fails if a link is broken.
+#[test]
+fn every_published_crate_has_both_licences() {
+    let mut manifests = Vec::new();
+    files(&root().join("crates"), &["Cargo.toml"], &mut manifests);
+    manifests.retain(|path| !fs::read_to_string(path).unwrap().contains("publish = false"));
+    assert!(manifests.len() > 10, "{manifests:?}");
+    for manifest in manifests {
+        for licence in ["LICENSE-APACHE", "LICENSE-MIT"].map(|name| manifest.with_file_name(name)) {
+            assert!(licence.is_file(), "{} is missing, or is a broken link", licence.display());
+        }
+    }
+}
+
 #[test]
 fn no_path_of_one_machine_is_written_down() {
     // In two pieces, so that this file passes.
