@@ -358,6 +358,14 @@ pub fn is_bulk(frame: &[u8]) -> bool {
 
 /// The number of low bits of a flow's id that all flows from one sender to one receiver share. These flows are ordered together.
 pub const FLOW_ORDER_BITS: u32 = 26;
+/// The bits of a flow's id that are its ordering id.
+pub const FLOW_ORDER_MASK: u32 = (1 << FLOW_ORDER_BITS) - 1;
+
+/// Returns the bit that stands for a flow in a set of flows that share an ordering id.
+#[must_use]
+pub const fn flow_bit(flow: u32) -> u64 {
+    1 << (flow >> FLOW_ORDER_BITS)
+}
 
 /// Returns a number that is the same for all frames that must stay in order. These are the messages of one flow with the signal that
 /// follows them, or the replies to them. Outside of flows, they are the frames from one location to another. Unrelated frames may have the
@@ -368,7 +376,7 @@ pub fn order_of(frame: &[u8]) -> u64 {
     // See the table in the module documentation of `frame`.
     let to = word(32);
     let from = word(56);
-    let flow = word(80) & ((1 << FLOW_ORDER_BITS) - 1);
+    let flow = word(80) & u64::from(FLOW_ORDER_MASK);
     let answers = !matches!(kind_of(frame), Some(Kind::Tell | Kind::Ask | Kind::Signal));
     let (one, other) = match (flow, answers) {
         (0, _) => (to, from),

@@ -39,8 +39,8 @@ mod tests;
 pub use error::FrameError;
 pub use extension::{Extension, Extensions, UnknownFields};
 pub use header::{
-    Class, Codec, FLOW_ORDER_BITS, HEADER_BYTES, Header, Kind, flags, is_bulk, is_urgent, kind_of, order_of, set_to,
-    to_of,
+    Class, Codec, FLOW_ORDER_BITS, FLOW_ORDER_MASK, HEADER_BYTES, Header, Kind, flags, flow_bit, is_bulk, is_urgent,
+    kind_of, order_of, set_to, to_of,
 };
 pub use splitter::{SLACK_BYTES, Splitter};
 

@@ -7,7 +7,7 @@
 use super::{MessageKey, RecentlyUsed};
 use odeon_protocol::{
     Direct, Time,
-    frame::{FLOW_ORDER_BITS, Header},
+    frame::{FLOW_ORDER_BITS, FLOW_ORDER_MASK, Header, flow_bit},
     limits::FLOW_FIRST_WINDOW,
 };
 
@@ -18,11 +18,7 @@ const TRAIL_MAX: usize = 16;
 type Lanes = (Direct, u32);
 
 const fn lanes_of(sender: Direct, flow: u32) -> Lanes {
-    (sender, flow & ((1 << FLOW_ORDER_BITS) - 1))
-}
-
-const fn lane_bit(flow: u32) -> u64 {
-    1 << (flow >> FLOW_ORDER_BITS)
+    (sender, flow & FLOW_ORDER_MASK)
 }
 
 /// The addresses that may have messages of some lanes, oldest first. One is listed twice if it got messages again that it had returned.
@@ -62,14 +58,14 @@ impl SkippedPlaces {
             return;
         }
         for skipped in self.trails.of(lanes, now).pass(was, place) {
-            *self.skipped_by.of((lanes, skipped), now) |= lane_bit(message.flow);
+            *self.skipped_by.of((lanes, skipped), now) |= flow_bit(message.flow);
         }
     }
 
     /// Returns whether another lane has overtaken a message that comes back from `place`.
     pub(crate) fn is_overtaken(&self, message: MessageKey, place: Direct) -> bool {
         let skippers = self.skipped_by.get(&(lanes_of(message.sender, message.flow), place));
-        skippers.is_some_and(|skippers| skippers & !lane_bit(message.flow) != 0)
+        skippers.is_some_and(|skippers| skippers & !flow_bit(message.flow) != 0)
     }
 
     /// Removes expired entries.

@@ -7,15 +7,16 @@
 //! The upper bits of a flow id are its *slot*. The next flows use other slots, so that late reports are not mistaken for their own.
 
 use super::{LANES_MAX, Lane};
-use odeon_protocol::{fast_hash::FastHash, frame::FLOW_ORDER_BITS};
+use odeon_protocol::{
+    fast_hash::FastHash,
+    frame::{FLOW_ORDER_BITS, flow_bit},
+};
 use std::collections::{HashMap, VecDeque};
 
 /// The number of pairs of a sender and a receiver that one table remembers. The oldest are evicted first.
 const REMEMBERED_MAX: usize = 4096;
 /// The number of flow ids that share an ordering id.
 const SLOTS: u32 = LANES_MAX + 1;
-/// The bits of a flow id that are its ordering id.
-pub(super) const ORDER_MASK: u32 = (1 << FLOW_ORDER_BITS) - 1;
 
 /// Returns all flow ids with the ordering id of `first`. They begin with `first` and wrap around.
 pub(super) fn ids_from(first: u32) -> impl Iterator<Item = u32> + Clone {
@@ -27,12 +28,8 @@ pub(super) fn ids_from(first: u32) -> impl Iterator<Item = u32> + Clone {
 pub(super) struct SlotSet(u64);
 
 impl SlotSet {
-    const fn bit(flow: u32) -> u64 {
-        1 << (flow >> FLOW_ORDER_BITS)
-    }
-
     pub(super) const fn has(self, flow: u32) -> bool {
-        self.0 & Self::bit(flow) != 0
+        self.0 & flow_bit(flow) != 0
     }
 
     pub(super) const fn is_empty(self) -> bool {
@@ -83,7 +80,7 @@ impl<K: Lane> FlowsInDoubt<K> {
             self.oldest.push_back(key.first());
             OrderInDoubt { latest: flow, flows: SlotSet::default() }
         });
-        order.flows.0 |= SlotSet::bit(flow);
+        order.flows.0 |= flow_bit(flow);
         if self.oldest.len() > REMEMBERED_MAX
             && let Some(oldest) = self.oldest.pop_front()
         {

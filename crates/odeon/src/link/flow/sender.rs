@@ -2,13 +2,13 @@
 
 use super::{
     CurrentRoute, FlowNumbers, FlowRoute, Lane, SendStep,
-    doubts::{FlowsInDoubt, ORDER_MASK, SlotSet, ids_from},
+    doubts::{FlowsInDoubt, SlotSet, ids_from},
     waiting::WaitingWakers,
 };
 use odeon_protocol::{
     Counts, Direct, Reason,
     fast_hash::FastHash,
-    frame::FLOW_ORDER_BITS,
+    frame::{FLOW_ORDER_BITS, FLOW_ORDER_MASK},
     limits::{FLOW_FIRST_WINDOW, FLOW_LARGE_BYTES, FLOW_WINDOW, FLOWS_BYTES, FLOWS_MAX},
     ring::Ring,
 };
@@ -392,7 +392,7 @@ impl<K: Lane> Sending<K> {
             self.doubts.opened(key, id);
         }
         if key.lane() > 0 {
-            self.orders.entry(key.first()).or_insert((id & ORDER_MASK, 0)).1 += 1;
+            self.orders.entry(key.first()).or_insert((id & FLOW_ORDER_MASK, 0)).1 += 1;
         }
         Some((id, follows))
     }
@@ -400,15 +400,15 @@ impl<K: Lane> Sending<K> {
     /// Returns the ordering id that the lanes of a flow share, or `None` if no lane is open.
     pub(crate) fn order_of(&self, key: &K) -> Option<u32> {
         let first = key.first();
-        self.orders.get(&first).map(|(order, _)| *order).or_else(|| self.ids.get(&first).map(|id| id & ORDER_MASK))
+        self.orders.get(&first).map(|(order, _)| *order).or_else(|| self.ids.get(&first).map(|id| id & FLOW_ORDER_MASK))
     }
 
     fn new_order(&mut self) -> u32 {
         let mut order = self.next_id;
         while order == 0 || self.flows.contains_key(&order) || self.orders.values().any(|(used, _)| *used == order) {
-            order = order.wrapping_add(self.stride) & ORDER_MASK;
+            order = order.wrapping_add(self.stride) & FLOW_ORDER_MASK;
         }
-        self.next_id = order.wrapping_add(self.stride) & ORDER_MASK;
+        self.next_id = order.wrapping_add(self.stride) & FLOW_ORDER_MASK;
         order
     }
 

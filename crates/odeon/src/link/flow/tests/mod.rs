@@ -4,6 +4,7 @@ mod model;
 use super::{receiver::Overrun, *};
 use odeon_protocol::{
     Counts, Reason,
+    frame::FLOW_ORDER_MASK,
     id::{Boot, NodeId},
     limits::{FLOW_FIRST_WINDOW, FLOW_LARGE_BYTES, FLOW_WINDOW, FLOWS_MAX},
     ring::Ring,
@@ -196,22 +197,21 @@ fn an_undone_send_wakes_no_sender() {
 
 #[test]
 fn parallel_flows_share_an_ordering_id_while_any_is_open() {
-    const ORDER: u32 = (1 << FLOW_ORDER_BITS) - 1;
     let mut sending = Sending::new(3, 16);
     let mut open = |key| go(sending.send(&key, AGENT)).flow;
     let first = open(('a', 0));
     let other = open(('b', 0));
     let beside = [open(('a', 1)), open(('a', LANES_MAX))];
-    assert!(beside.iter().all(|flow| *flow != first && flow & ORDER == first && flow % 16 == 3));
-    assert_ne!(other & ORDER, first);
+    assert!(beside.iter().all(|flow| *flow != first && flow & FLOW_ORDER_MASK == first && flow % 16 == 3));
+    assert_ne!(other & FLOW_ORDER_MASK, first);
     let _ = sending.settled(first, 0, 1);
     assert_eq!(go(sending.send(&('a', 0), AGENT)).flow, first, "its order is still in use");
     for flow in [first, beside[0], beside[1]] {
         let _ = sending.settled(flow, 0, 1);
     }
     let again = go(sending.send(&('a', 1), AGENT)).flow;
-    assert_ne!(again & ORDER, first);
-    assert_eq!(go(sending.send(&('a', 0), AGENT)).flow, again & ORDER);
+    assert_ne!(again & FLOW_ORDER_MASK, first);
+    assert_eq!(go(sending.send(&('a', 0), AGENT)).flow, again & FLOW_ORDER_MASK);
 }
 
 #[test]
@@ -224,15 +224,15 @@ fn flows_keep_the_ordering_id_of_messages_in_doubt_until_one_is_settled() {
         // The host stays unreachable for more flows than there are ids.
         for _ in 0..2 * LANES_MAX {
             let flow = go(sending.send(&"k", AGENT)).flow;
-            assert_eq!(flow & doubts::ORDER_MASK, first);
+            assert_eq!(flow & FLOW_ORDER_MASK, first);
             assert_eq!(sending.settled(first, 0, 1).ended, 0, "a late report is not for this flow");
             sending.returned(flow, 0);
         }
-        assert_ne!(go(sending.send(&"other", AGENT)).flow & doubts::ORDER_MASK, first);
+        assert_ne!(go(sending.send(&"other", AGENT)).flow & FLOW_ORDER_MASK, first);
         let last = go(sending.send(&"k", AGENT)).flow;
         assert_eq!(sending.order_of(&"k"), Some(first));
         sending.settled(last, 0, 1);
-        assert_ne!(go(sending.send(&"k", AGENT)).flow & doubts::ORDER_MASK, first);
+        assert_ne!(go(sending.send(&"k", AGENT)).flow & FLOW_ORDER_MASK, first);
     }
 }
 
@@ -246,8 +246,8 @@ fn lanes_that_follow_a_lane_in_doubt_have_their_own_ids() {
     go(sending.send(&('a', 0), AGENT));
     sending.settled(next, 0, 1);
     let lanes = Vec::from_iter((1..=LANES_MAX).map(|lane| go(sending.send(&('a', lane), AGENT)).flow));
-    assert!(next != beside && next & doubts::ORDER_MASK == first);
-    assert!(lanes.iter().all(|flow| flow & doubts::ORDER_MASK == first));
+    assert!(next != beside && next & FLOW_ORDER_MASK == first);
+    assert!(lanes.iter().all(|flow| flow & FLOW_ORDER_MASK == first));
     assert_eq!(sending.len(), lanes.len() + 1);
 }
 
