@@ -5,6 +5,8 @@
 
 use crate::{Failure, Reason, access::NOT_PERMITTED, control::Refusal, rollout::KEY_REJECTED};
 
+/// The words before the cause in [`FailureDetail::ArgsRejected`].
+pub const ARGS_REJECTED: &str = "the arguments are rejected";
 /// The words before the name of the owner in [`FailureDetail::TypeOwned`].
 pub const TYPE_OWNED: &str = "belongs to the deployment ";
 /// The words after the name of the producer in [`FailureDetail::StreamInterrupted`].
@@ -24,6 +26,8 @@ pub enum FailureDetail<'a> {
     NotPermitted,
     /// The actor type does not accept the key of the global name.
     KeyRejected,
+    /// The JSON of an actor's arguments does not match their type.
+    ArgsRejected,
     /// The JSON of a message is `null`, but its type has fields.
     NullBody,
     /// A stream was aborted together with the actor that produced it.
@@ -65,6 +69,7 @@ impl<'a> FailureDetail<'a> {
                 Some(Self::Raised { summary, class, data, is_undone: classes.starts_with(UNDONE) })
             }
             Reason::StartFailed if text.contains(KEY_REJECTED) => Some(Self::KeyRejected),
+            Reason::StartFailed if text.contains(ARGS_REJECTED) => Some(Self::ArgsRejected),
             Reason::ActorStopped if text.ends_with(STREAM_INTERRUPTED) => Some(Self::StreamInterrupted),
             // These words are serde's.
             _ if text.contains("invalid type: null") => Some(Self::NullBody),
@@ -106,7 +111,7 @@ mod tests {
     use super::{FailureDetail::*, *};
 
     /// Texts that agents and workers send. They are spelled out, so that a changed constant fails the test.
-    const GOLDEN: [(Reason, &str, FailureDetail<'_>); 7] = [
+    const GOLDEN: [(Reason, &str, FailureDetail<'_>); 8] = [
         (
             Reason::ActorStopped,
             "shop.feed/a stopped, restarted or moved before the stream was complete",
@@ -118,6 +123,7 @@ mod tests {
             NotPermitted,
         ),
         (Reason::StartFailed, "shop.cart/x: the key is rejected: invalid digit found in string", KeyRejected),
+        (Reason::StartFailed, "shop.cart: the arguments are rejected: invalid type: map, expected u32", ArgsRejected),
         (Reason::Decode, "invalid type: null, expected struct Add at line 1 column 4", NullBody),
         (
             Reason::StartFailed,

@@ -24,12 +24,11 @@ parameters = { "query.strict" = "false" }
 include-name-regex = "^GET /v1/(reminders|tasks|deliveries)$"
 parameters = { "query.after" = "" }
 
-# OpenAPI cannot express the syntax of names and requirements, or which arguments a type takes. Other arguments fail the start, which is a 500.
+# OpenAPI cannot express the syntax of names and requirements, or which arguments a type takes.
 [[operations]]
 include-name = "POST /v1/actors"
 parameters = { "body.wait" = "0s" }
-checks.not_a_server_error.expected-statuses = ["2xx", "4xx", 500, 503, 504]
-checks.positive_data_acceptance.expected-statuses = ["2xx", 400, 404, 409, 422, 500, 503, 504]
+checks.positive_data_acceptance.expected-statuses = ["2xx", 400, 404, 409, 422, 503, 504]
 
 # The generator reuses idempotency keys for other messages. The tell of the same message shows that valid bodies are accepted.
 [[operations]]

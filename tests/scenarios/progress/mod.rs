@@ -97,4 +97,9 @@ fn huge_arguments_are_refused_without_being_parsed() {
     let (status, head, _) =
         http_with(&address, "POST /v1/actors", "", r#"{"type": "probe.single", "requires": "gpu"}"#);
     assert!(status == 503 && head.contains("retry-after: 1"), "{head}");
+    for name in ["null", r#""wrong""#] {
+        let body = format!(r#"{{"type": "probe.single", "name": {name}, "args": [[1.5]]}}"#);
+        let (status, _, error) = http_with(&address, "POST /v1/actors", "", &body);
+        assert!(status == 422 && error.contains("the arguments are rejected"), "{status}: {error}");
+    }
 }

@@ -12,6 +12,7 @@ use odeon_protocol::{
     activity::JsonArgs,
     address::check_name,
     control::{Refusal, Spec, WireCodec},
+    failure_detail::ARGS_REJECTED,
     limits::ARGS_BYTES_MAX,
     peer::{Intent, PeerReply, PeerRequest},
 };
@@ -48,7 +49,9 @@ impl Controller {
         let args = JsonArgs { type_name: spec.type_name.to_string(), json: String::from_utf8_lossy(&spec.args).into() };
         self.effects.begin(self.reporter.observer().convert_args(args), move |controller, converted| {
             match converted {
-                Some(Err(why)) => return reply(Err(Refusal::new(Reason::StartFailed, why))),
+                Some(Err(why)) => {
+                    return reply(Err(Refusal::new(Reason::StartFailed, format!("{ARGS_REJECTED}: {why}"))));
+                }
                 Some(Ok(args)) if spec.global_name.is_some() => {
                     spec.args = args;
                     spec.codec = WireCodec::Postcard;

@@ -24,6 +24,14 @@ impl HttpError {
         Self { status, kind, message: message.into(), may_have_run: false, raised: None }
     }
 
+    /// Blames the client for rejected arguments. In other requests, they are those that an earlier client has stored.
+    pub(super) fn of_creation(self) -> Self {
+        match FailureDetail::of(Reason::StartFailed, &self.message) {
+            Some(FailureDetail::ArgsRejected) => Self { status: StatusCode::UNPROCESSABLE_ENTITY, ..self },
+            _ => self,
+        }
+    }
+
     pub(super) fn body(&self) -> Value {
         let mut error = json!({ "kind": self.kind, "message": self.message, "may_have_run": self.may_have_run });
         if let Some((class, data)) = self.raised.as_deref() {

@@ -119,7 +119,7 @@ impl HttpState {
     }
 
     async fn create(&self, spec: Spec) -> Result<Placement, HttpError> {
-        reply_of(self.controller.create(spec)).await
+        reply_of(self.controller.create(spec)).await.map_err(HttpError::of_creation)
     }
 }
 

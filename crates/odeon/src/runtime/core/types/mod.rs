@@ -35,6 +35,7 @@ use crate::{
 use odeon_protocol::{
     Reason,
     control::{MessageInfo, OnStop, Policy, TypeInfo, WireCodec},
+    failure_detail::ARGS_REJECTED,
     fast_hash::FastHash,
     frame::Codec,
     hash::fnv1a,
@@ -257,6 +258,9 @@ fn read_first_args<T: Schema + 'static>(
 ) -> Result<T> {
     let read = || read_args(kind, codec, args, from_key);
     read().or_else(|error| {
+        if codec == WireCodec::Json {
+            return Err(Error::StartFailed(format!("{ARGS_REJECTED}: {}", error.text())));
+        }
         if codec != WireCodec::Key || kind.durable.is_none() {
             return Err(error);
         }
