@@ -148,8 +148,8 @@ class Admin:
                 (self._names_monitor if actor in self._names_monitor else self._monitor).take(message)
             case protocol.ExitFailed(create, why):
                 (self._names_monitor if create.alias else self._monitor).report_unsaved(create, why)
-            case protocol.Skipped(letter):
-                self._backlogs.keep(letter)
+            case protocol.Skipped(letters):
+                self._backlogs.keep(letters)
             case protocol.SetRole():
                 self._set_role(message)
             case protocol.UnloadSource(digest):

@@ -12,11 +12,10 @@ from ._discovery import Discovery
 from ._limits import BACKLOG_KEPT, FLUSH_TIMEOUT
 from ._link import log
 from ._monitor import Monitor
-from ._protocol import Backlog, Barrier, Failure, Pickled, TakeBacklog, control
+from ._protocol import Backlog, Barrier, Failure, Pickled, TakeBacklog, control, take_part
 
 _OFFER_SECONDS = 1.0
 _CHECK_SECONDS = 0.005
-_PART_BYTES = 1 << 20
 
 
 class Backlogs:
@@ -27,11 +26,11 @@ class Backlogs:
         self._kept: dict[str, deque[Pickled]] = {}
         self._offers: dict[str, Backlog] = {}
 
-    def keep(self, letter: Pickled) -> None:
-        if (name := target_of(letter.receiver)) not in self._kept:
+    def keep(self, letters: list[Pickled]) -> None:
+        if (name := target_of(letters[0].receiver)) not in self._kept:
             self._kept[name] = deque()
             self._link.loop.call_later(BACKLOG_KEPT, self._drop, name, self._kept[name])
-        self._kept[name].append(letter)
+        self._kept[name].extend(letters)
 
     async def offer(self, name: str) -> None:
         """Notifies every system that may get the name. It has to return before the name is released."""
@@ -74,10 +73,7 @@ class Backlogs:
         if not (letters := self._kept.get(name)):
             self._kept.pop(name, None)
             return []
-        size = (part := [letters.popleft()])[0].memory()
-        while letters and (size := size + letters[0].memory()) <= _PART_BYTES:
-            part.append(letters.popleft())
-        return part
+        return take_part(letters)
 
     async def close(self) -> None:
         deadline = self._link.loop.time() + FLUSH_TIMEOUT

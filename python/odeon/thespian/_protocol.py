@@ -1,6 +1,7 @@
 """The messages between the processes of actor systems. `_addresses` describes their addresses."""
 
 import pickle
+from collections import deque
 from dataclasses import dataclass
 from enum import Enum, auto
 from typing import Any, Literal
@@ -10,6 +11,7 @@ from ._classes import ClassName
 from ._locations import Location
 
 _OVERHEAD_BYTES = 400
+_PART_BYTES = 1 << 20
 
 
 class Pickled(Message[None], name="odeon.Pickled", internal=True):
@@ -28,6 +30,14 @@ class Pickled(Message[None], name="odeon.Pickled", internal=True):
 
 def control(receiver: str, message: object) -> Pickled:
     return Pickled("", receiver, pickle.dumps(message))
+
+
+def take_part(letters: deque[Pickled]) -> list[Pickled]:
+    """Removes as many letters from the front as one control message should contain, and at least one."""
+    size = (part := [letters.popleft()])[0].memory()
+    while letters and (size := size + letters[0].memory()) <= _PART_BYTES:
+        part.append(letters.popleft())
+    return part
 
 
 def dead_letter_reports(admin: str, letter: Pickled) -> list[Pickled]:
@@ -184,9 +194,9 @@ class DeadLetter:
 
 @dataclass(frozen=True)
 class Skipped:
-    """A message for the next instance of a named actor. See `Hurry`."""
+    """Messages for the next instance of a named actor. See `Hurry`."""
 
-    letter: Pickled
+    letters: list[Pickled]
 
 
 @dataclass(frozen=True)

@@ -7,6 +7,7 @@ import pickle
 import select
 import time
 import traceback
+from collections import deque
 from datetime import timedelta
 from typing import Any
 
@@ -33,9 +34,11 @@ from ._protocol import (
     Unhandled,
     control,
     dead_letter_reports,
+    take_part,
 )
 
 _FAILED = object()
+_SKIPPED_AT_ONCE = 256
 
 
 class Runner:
@@ -44,6 +47,8 @@ class Runner:
         self._ref = ActorRef(home, mailbox, create)
         self._meter = Meter(home.link, home.admin, mailbox, create)
         self._received = self._skipped = 0
+        self._for_successor = deque[Pickled]()
+        """The skipped messages that the admin does not have yet."""
         self.is_hurried = False
         self._log = logging.getLogger(str(create.cls))
         self._label = target_of(create.alias) if create.alias else str(self._ref.address)
@@ -70,6 +75,8 @@ class Runner:
         return None if self._meter.running or self._mailbox.waiting() else self._received
 
     def _begin(self, handler: str) -> None:
+        if self._for_successor:
+            self._hand_over_skipped()
         self._meter.begin(handler)
         if self._mailbox.lease is not None:
             self._mailbox.lease.wait()
@@ -91,6 +98,8 @@ class Runner:
         if (letter := self._mailbox.receive(0 if ref.notices else due, self._watched)) is not None:
             self._received += 1
             self._open(letter)
+            if self._for_successor and (len(self._for_successor) >= _SKIPPED_AT_ONCE or not self._mailbox.waiting()):
+                self._hand_over_skipped()
         if ref.notices:
             for _ in range(len(ref.notices)):
                 self._deliver_notice(*ref.notices.popleft())
@@ -120,9 +129,14 @@ class Runner:
     def _skip(self, letter: Pickled) -> None:
         self._skipped += 1
         if self._create.alias:
-            self._ref.tell_admin(Skipped(dataclasses.replace(letter, receiver=self._create.alias)))
+            self._for_successor.append(dataclasses.replace(letter, receiver=self._create.alias))
         else:
             self._report_dead(letter)
+
+    def _hand_over_skipped(self) -> None:
+        """It sends many at once, because the actor has only a few seconds to reach its `ActorExitRequest`."""
+        while self._for_successor:
+            self._ref.tell_admin(Skipped(take_part(self._for_successor)))
 
     def _log_unfinished_work(self) -> None:
         if self._skipped:
