@@ -1,5 +1,6 @@
 """Names that are unique in a whole convention, through moves, stops and failures of real hosts."""
 
+import asyncio
 import contextlib
 import itertools
 import json
@@ -29,6 +30,8 @@ from thespian.troupe import troupe
 
 from hosts import BIN, dev_cluster, free_port, is_listening, running, until
 from odeon.thespian._addresses import target_of
+from odeon.thespian._admin import Admin
+from odeon.thespian._protocol import FindName
 from thespian_actors import WAIT, Call, Puppet, block_until, call, is_running, pid, received, variable
 from thespian_systems import PORTS, admin_of, create_when_possible, exited_children
 
@@ -136,7 +139,16 @@ def test_a_name_is_placed_and_moved_only_where_its_actor_fits(start):
     assert [call(system, actor, variable, "HOST") for actor in actors] == ["h3"] * 3
 
 
-def test_a_name_is_found_while_the_mailbox_of_its_actor_is_full(start, tmp_path, monkeypatch):
+@pytest.mark.parametrize("are_admins_slow", [False, True])
+def test_a_name_is_found_while_the_mailbox_of_its_actor_is_full(start, tmp_path, monkeypatch, are_admins_slow):
+    on_request = Admin._on_request
+
+    async def slowly(admin, request):
+        await asyncio.sleep(0.5 * isinstance(request, FindName))
+        return await on_request(admin, request)
+
+    if are_admins_slow:
+        monkeypatch.setattr(Admin, "_on_request", slowly)
     systems = [start("h1"), start("h2")]
     name, actor = named_on(system := systems[0], "h2")
     system.tell(actor, Call(block_until, tmp_path / "go"))

@@ -5,6 +5,7 @@ A vote is only a tell, and nothing is retried. `POLL_FOLDER` stands in for stora
 
 import json
 import os
+import traceback
 from collections import Counter
 from pathlib import Path
 
@@ -56,6 +57,8 @@ class Questions:
 
 def unavailable(request, response, error, parameters):
     response.status = falcon.HTTP_503
+    if request.method == "GET":
+        traceback.print_exception(error)
 
 
 system = ActorSystem("multiprocTCPBase", json.loads(os.environ["POLL_CAPABILITIES"]))

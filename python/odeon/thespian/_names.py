@@ -40,10 +40,10 @@ class Names:
         began = progressed = clock()
         with replies:
             while clock() - began < REQUEST_TIMEOUT:
+                # After the time of a failover, a system that has not replied is more likely slow than dead.
+                reply_wait = _SLOW_SECONDS if clock() - began > NAME_TIMEOUT / 2 else _ATTEMPT_SECONDS
                 try:
-                    # After the time of a failover, the holder is more likely slow than dead.
-                    is_slow = clock() - began > NAME_TIMEOUT / 2
-                    await self._request(create, reply_to, _SLOW_SECONDS if is_slow else _ATTEMPT_SECONDS)
+                    await self._request(create, reply_to, reply_wait)
                     if created := await self._reply(replies, _ATTEMPT_SECONDS):
                         return created
                     progressed = clock()
@@ -60,17 +60,15 @@ class Names:
                     await asyncio.sleep(_RETRY_SECONDS)
                     if not isinstance(error, Deadline | Full):
                         continue
-                if busy := await self._find_busy(create):
+                if busy := await self._find_busy(create, reply_wait):
                     return await self._reply(replies, _RETRY_SECONDS) or busy
         raise Failure(Reason.TIMEOUT, f"the actor {create.global_name!r} is still starting")
 
-    async def _find_busy(self, create: Create) -> Created | None:
+    async def _find_busy(self, create: Create, timeout: float) -> Created | None:
         """Asks the admins, because a request to the holder waits behind the messages for its actor."""
         admins = {system.admin for system in self._discovery.name_holders(Phase.SAVING)} - self._discovery.overdue()
         calls = (self._link.call(admin, FindName(create.global_name)) for admin in admins)
-        found = await asyncio.gather(
-            *(asyncio.wait_for(one, _ATTEMPT_SECONDS) for one in calls), return_exceptions=True
-        )
+        found = await asyncio.gather(*(asyncio.wait_for(one, timeout) for one in calls), return_exceptions=True)
         return next((Created(alias, is_new=False) for alias in found if isinstance(alias, str)), None)
 
     async def _request(self, create: Create, reply_to: str, timeout: float) -> None:
