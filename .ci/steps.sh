@@ -140,11 +140,11 @@ scenarios() {
 }
 
 build_extension() {
-  # If the macros were selected too, Cargo would compile them and all their users again, with other settings than for the tests.
-  cargo build --quiet --workspace --exclude odeon-macros --lib
+  # If the macros were selected too, Cargo would compile them and all their users again, with other settings than for the programs.
+  cargo build --profile optimized --quiet --workspace --exclude odeon-macros --lib
 }
 
-# Puts the Python tools on the PATH, and the debug build of the extension into python/odeon.
+# Puts the Python tools on the PATH, and the extension into python/odeon.
 prepare_python() {
   local tools=$PWD/target/python
   require python3 python3
@@ -155,7 +155,7 @@ prepare_python() {
   build_extension
   # Every deployment compresses the extension, and two thirds of it are symbols.
   rm -f python/odeon/_native.abi3.so
-  strip -o python/odeon/_native.abi3.so target/debug/libodeon_python.so
+  strip -o python/odeon/_native.abi3.so target/optimized/libodeon_python.so
   step_optimized
   export PATH=$tools/bin:$PATH ODEON_BIN=$PWD/target/optimized
 }

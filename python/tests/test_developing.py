@@ -70,6 +70,7 @@ def test_a_name_that_would_hide_a_module_is_refused(tmp_path, name):
     assert not (tmp_path / name).exists()
 
 
+@pytest.mark.long
 @pytest.mark.timeout(300)
 def test_a_python_project_follows_its_changes_and_keeps_its_states(project):
     actors, port = project / "src/my_shop/actors.py", free_port()

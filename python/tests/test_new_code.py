@@ -160,8 +160,17 @@ def standalone(host, change):
 
 
 @pytest.mark.parametrize("rows", [list(CHANGES)[:9], list(CHANGES)[9:]], ids=["first_rows", "last_rows"])
-@pytest.mark.parametrize("language", ["rust", "python"])
-@pytest.mark.parametrize("arrive", [deploy, pytest.param(rollback, marks=pytest.mark.long), worker, standalone])
+@pytest.mark.parametrize(
+    ("arrive", "language"),
+    [
+        (deploy, "rust"),
+        (worker, "rust"),
+        (standalone, "rust"),
+        (standalone, "python"),
+        pytest.param(rollback, "rust", marks=pytest.mark.long),
+        *(pytest.param(arrive, "python", marks=pytest.mark.long) for arrive in (deploy, rollback, worker)),
+    ],
+)
 def test_new_code_keeps_the_value_or_is_refused_however_it_arrives(arrive, language, rows):
     def outcome(name):
         with tempfile.TemporaryDirectory() as folder:
@@ -174,7 +183,8 @@ def test_new_code_keeps_the_value_or_is_refused_however_it_arrives(arrive, langu
 
 
 @pytest.mark.parametrize(
-    "arrive", [deploy, pytest.param(rollback, marks=pytest.mark.long), worker, worker_beside, standalone]
+    "arrive",
+    [worker_beside, standalone, *(pytest.param(one, marks=pytest.mark.long) for one in (deploy, rollback, worker))],
 )
 def test_a_renamed_field_is_kept_or_refused_wherever_it_crosses_between_builds(arrive):
     def outcome(change):
