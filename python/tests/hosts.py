@@ -37,9 +37,9 @@ def is_listening(port, host="127.0.0.1"):
 
 
 @contextlib.contextmanager
-def running(*command, stderr=None, cwd=None, **variables):
+def running(*command, stdin=None, stderr=None, cwd=None, **variables):
     options = {"stdout": subprocess.PIPE, "stderr": stderr, "text": True, "env": {**ENVIRONMENT, **variables}}
-    with subprocess.Popen(command, cwd=cwd, **options) as process:
+    with subprocess.Popen(command, stdin=stdin, cwd=cwd, **options) as process:
         try:
             yield process
         finally:

@@ -121,6 +121,39 @@ def test_a_client_works_after_a_fork_and_flushes_at_its_exit(cluster):
     until(lambda: cluster.system.named(Counter, "fork").blocking.ask(Get()).value == 900)
 
 
+MORE_THAN_THE_LINK_HOLDS = """
+import odeon
+from worker import Add, Counter, Get
+
+counters = [odeon.connect().named(Counter, key) for key in range(60)]
+counters[0].blocking.ask(Get())
+input("connected\\n")
+for counter in counters * 120:
+    counter.blocking.tell(Add(1))
+print("told", flush=True)
+"""
+
+
+def test_a_client_waits_at_its_exit_for_an_agent_that_is_paused():
+    with (
+        dev_cluster(WORKER) as cluster,
+        running(
+            sys.executable, "-c", MORE_THAN_THE_LINK_HOLDS, stdin=subprocess.PIPE, ODEON_AGENT=cluster.socket
+        ) as client,
+    ):
+        agent = cluster.hosts[0]["pid"]
+        client.stdout.readline()
+        os.kill(agent, signal.SIGSTOP)
+        try:
+            print(file=client.stdin, flush=True)
+            client.stdout.readline()
+            time.sleep(1.5)
+        finally:
+            os.kill(agent, signal.SIGCONT)
+        assert client.wait(60) == 0
+        until(lambda: all(cluster.system.named(Counter, key).blocking.ask(Get()).value == 120 for key in range(60)))
+
+
 WSGI = """
 import odeon
 from worker import Add, Counter, Get

@@ -12,7 +12,7 @@ use odeon_protocol::{
     Boot, Direct, NodeId, Serial, Time, WorkerId,
     control::FromAgent,
     frame::{Class, Extension, Header, Kind, write},
-    limits::{HELD_BYTES, UNREAD_BYTES},
+    limits::{HELD_BYTES, STOP_GRACE, UNREAD_BYTES},
     simulated::RandomState,
 };
 use odeon_sys::{queue::Sender, task::boxed};
@@ -27,12 +27,13 @@ use parking_lot::Mutex;
 use std::{
     collections::{BTreeSet, HashSet},
     future::Future,
+    io,
     sync::Arc,
     time::Duration,
 };
 use tokio::{runtime, sync::Notify, time};
 
-/// How long the router keeps reading from a process after writing to it has ended.
+/// How long the router keeps reading from a process that still runs, after writing to it has ended.
 const FINAL_READ_WAIT: Duration = Duration::from_secs(1);
 
 /// How long the link of a worker that is being killed stays open at most.
@@ -419,8 +420,11 @@ async fn serve(
         // The process may have exited while its last frames are still in flight, so continue to read below.
         written = write_frames(outbox, writer) => written,
     };
+    // The last messages of a process that has exited may wait behind its requests to a busy controller.
+    let has_exited = written.as_ref().is_err_and(|error| error.kind() == io::ErrorKind::BrokenPipe);
+    let wait = if has_exited { STOP_GRACE } else { FINAL_READ_WAIT };
     let write_failure = |_| written.err().map(|error| format!("cannot write to the process: {error}"));
-    time::timeout(FINAL_READ_WAIT, reading).await.unwrap_or_else(write_failure)
+    time::timeout(wait, reading).await.unwrap_or_else(write_failure)
 }
 
 async fn read(

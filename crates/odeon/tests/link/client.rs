@@ -1,17 +1,22 @@
 //! Tests the lightweight client against the test agent.
 
 use super::{
-    actors::{Gated, Seen, gate},
+    actors::{Gated, Record, Recorder, Seen, gate},
     agent::Agent,
 };
-use odeon::client::Admin;
+use odeon::{System, client::Admin};
 use odeon_protocol::{
     Address, Direct, Reason,
     control::{Spec, WireCodec},
     limits::MAILBOX_DEFAULT,
 };
 use odeon_transport::socket::Socket;
-use std::{path::Path, time::Duration};
+use std::{path::Path, pin::pin, sync::Arc, time::Duration};
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    sync::Mutex,
+    time::timeout,
+};
 
 const LONG: Duration = Duration::from_secs(20);
 
@@ -64,7 +69,7 @@ async fn a_missing_agent_is_reported_with_advice() {
 async fn a_peer_that_is_not_an_agent_is_refused() {
     let (ours, theirs) = Socket::memory();
     let (_reader, mut writer) = theirs.split().expect("two halves");
-    tokio::io::AsyncWriteExt::write_all(&mut writer, b"HTTP/1.1 400 Bad Request\r\n\r\n").await.unwrap();
+    writer.write_all(b"HTTP/1.1 400 Bad Request\r\n\r\n").await.unwrap();
     let failure = Admin::over(ours).await.unwrap_err();
     assert!(failure.text.contains("protocol version"), "{failure}");
 }
@@ -93,4 +98,48 @@ async fn a_full_mailbox_explains_its_refusal_and_keeps_accepted_messages() {
     gate("behind").add_permits(told);
     // Some of the tells may be missing, because a refusal can take longer than a millisecond.
     assert!(gated.ask(Seen).timeout(LONG).await.unwrap().len() >= MAILBOX_DEFAULT);
+}
+
+/// Returns a link to the agent that carries nothing towards it while `pause` is locked.
+fn pausable_link(agent: &Agent, pause: Arc<Mutex<()>>) -> Socket {
+    let (link, relayed) = Socket::memory();
+    let (mut from_client, mut to_client) = relayed.split().unwrap();
+    let (mut from_agent, mut to_agent) = agent.socket().split().unwrap();
+    tokio::spawn(async move { tokio::io::copy(&mut from_agent, &mut to_client).await });
+    tokio::spawn(async move {
+        let mut bytes = [0; 4096];
+        while let Ok(count @ 1..) = from_client.read(&mut bytes).await {
+            drop(pause.lock().await);
+            to_agent.write_all(&bytes[..count]).await.unwrap();
+        }
+    });
+    link
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_stops_only_when_a_paused_agent_has_read_its_tells() {
+    let agent = Agent::new();
+    let worker = odeon::worker![Recorder].attach(agent.socket()).await.unwrap();
+    let pause = Arc::<Mutex<()>>::default();
+    let client = System::connect_in(pausable_link(&agent, pause.clone())).await.unwrap();
+    let keys = Vec::from_iter((0..40).map(|key| format!("paused-{key}")));
+    for key in &keys {
+        client.named::<Recorder>(key).ask(Seen).await.unwrap();
+    }
+    let paused = pause.lock().await;
+    for key in &keys {
+        for n in 0..200 {
+            client.named::<Recorder>(key).tell(Record { n }).await.unwrap();
+        }
+    }
+    let mut stopped = pin!(client.stop());
+    assert!(timeout(Duration::from_millis(1500), &mut stopped).await.is_err(), "the program could have exited");
+    drop(paused);
+    stopped.await;
+    let all_have_arrived = async {
+        for key in &keys {
+            while worker.named::<Recorder>(key).ask(Seen).await.unwrap().len() < 200 {}
+        }
+    };
+    timeout(LONG, all_have_arrived).await.unwrap();
 }

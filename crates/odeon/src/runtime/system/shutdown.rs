@@ -13,6 +13,7 @@ use odeon_protocol::{
     limits::{MOVE_OWED_WAIT, STOP_GRACE},
 };
 use std::{
+    pin::pin,
     sync::{Arc, atomic::Ordering},
     time::Duration,
 };
@@ -55,14 +56,27 @@ impl SystemInner {
             within(STOP_GRACE / 10, sealed, &self.tokio).await;
         }
         self.end_threads();
-        if let Some(sent) = self.backend().sent() {
-            // A program may end right after this.
-            within(STOP_GRACE / 10, sent, &self.tokio).await;
-        }
-        if let Some(flushed) = self.backend().flushed() {
-            within(STOP_GRACE / 2, flushed, &self.tokio).await;
-        }
+        self.await_last_frames().await;
         self.end_rest();
+    }
+
+    /// Waits until the queued frames have left the process, because the program may end right after its system.
+    ///
+    /// It counts intervals instead of reading a clock, so that a pause of the process does not use up the time.
+    async fn await_last_frames(&self) {
+        let mut has_left = pin!(async {
+            for stage in [self.backend().sent(), self.backend().flushed()].into_iter().flatten() {
+                stage.await;
+            }
+        });
+        for _ in 0..STOP_GRACE.as_millis() / POLL_INTERVAL.as_millis() {
+            if within(POLL_INTERVAL, &mut has_left, &self.tokio).await {
+                return;
+            }
+        }
+        tracing::warn!(
+            "the last messages of this process are lost, because the agent has not read them in {STOP_GRACE:?}"
+        );
     }
 
     /// Lets durable actors send the messages that they hold, while their receivers still take messages (SN-5).
