@@ -128,9 +128,10 @@ def test_a_crashing_version_is_reverted_a_rename_is_refused_and_an_upgrade_is_de
     with taken, reloading(project, WEB_ADDRESS=f"127.0.0.1:{taken.getsockname()[1]}") as (cluster, log):
         assert "the declared port is unavailable" in log.up_to()
         cluster.odeon("ask", "my-shop.counter/a", "Add", "{}")
-        edit(web, "return app", "return typo")
+        # The process exits only after its trial would have ended.
+        edit(web, "return app", crash := 'return __import__("atexit").register(__import__("time").sleep, 1.5) and typo')
         assert "version 1 is running" in (shown := log.up_to()) and "discard" not in shown
-        edit(web, "return typo", "return app")
+        edit(web, crash, "return app")
         log.up_to()
         actors.write_text(original.replace("count: int", "total: int").replace("self.count", "self.total"))
         assert "the deployment was refused" in log.up_to()

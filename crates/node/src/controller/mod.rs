@@ -431,7 +431,7 @@ impl Controller {
                 self.notify_watchers();
             }
             ToAgent::AtRest { pause_at } => self.processes.paused(process, pause_at),
-            ToAgent::Leaving => Supervisor::of(self).on_leaving(process),
+            ToAgent::Leaving => Supervisor::of(self).on_said_leaving(process),
             ToAgent::LoadState { request, name, epoch } => {
                 StateRequests::of(self).load(StateLoad { process, request, name, epoch })
             }

@@ -54,7 +54,7 @@ pub enum BuildState {
 /// The process of a unit.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ProcessState {
-    /// It has not registered yet, or it is being restarted on request.
+    /// It has not registered yet, or it is about to be restarted.
     Starting,
     /// It has registered.
     Running,
@@ -71,6 +71,8 @@ pub enum RolloutEvent {
     Replaces(u32),
     /// The unit's process has changed.
     Process(u32, ProcessState),
+    /// A process of this version has begun to exit without being told to. Its [`RolloutEvent::Process`] follows.
+    Exiting(Arc<WorkerVersion>),
     /// The unit's process was built for another protocol, as this text explains. The unit ends.
     OtherProtocol(u32, String),
     /// The unit is gone.
@@ -198,6 +200,11 @@ impl HostRollout {
                 self.retiring.insert(id, Retirement::new(now, true, Cause::Replaced, &self.duty));
             }
             RolloutEvent::Process(id, process) => self.process_changed(id, process),
+            RolloutEvent::Exiting(version) => {
+                // An exit can take longer than the trial, and only then is its cause known.
+                let is_on_trial = |unit: &&mut Unit| unit.version == version && unit.phase != Phase::Active;
+                self.units.values_mut().filter(is_on_trial).for_each(|unit| unit.process = ProcessState::Starting);
+            }
             RolloutEvent::OtherProtocol(id, why) => {
                 self.outdated.extend(self.units.remove(&id).map(|unit| (unit.version, why)));
             }

@@ -175,6 +175,18 @@ fn force_ignores_failing_actors_but_not_a_crashed_worker() {
 }
 
 #[test]
+fn a_version_that_has_begun_to_exit_does_not_pass_its_trial() {
+    let mut host = Host::running_version_1();
+    host.switch(RolloutTerms::default());
+    host.run(1);
+    host.event(RolloutEvent::Exiting(version(2)));
+    host.run(10);
+    assert_eq!(host.step(), None);
+    host.event(RolloutEvent::Process(2, ProcessState::Crashed("it ended".into())));
+    host.assert_failed("it ended");
+}
+
+#[test]
 fn a_slow_actor_gets_a_minute_in_a_rollout_and_seconds_in_a_rollback() {
     for (is_rollback, seconds) in [(false, 70), (true, 7)] {
         let mut host = Host::running_version_1();

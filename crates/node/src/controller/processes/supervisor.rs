@@ -6,6 +6,7 @@ use crate::{
     workers::UnitOrder,
 };
 use odeon_cluster::evacuation::Evacuation;
+use odeon_cluster::rollout::RolloutEvent;
 use odeon_protocol::{
     Time, WorkerId,
     control::FromAgent,
@@ -62,8 +63,16 @@ impl<'a> Supervisor<'a> {
         true
     }
 
+    /// Handles a worker that reports that it is stopping.
+    pub(in crate::controller) fn on_said_leaving(&mut self, process: WorkerId) {
+        if self.processes.workers.get(&process).is_some_and(|worker| !worker.stopping && !worker.dedicated) {
+            self.deployments.tell(self.processes, process, RolloutEvent::Exiting);
+        }
+        self.on_leaving(process);
+    }
+
     /// Handles a worker that begins to stop, for any reason.
-    pub(in crate::controller) fn on_leaving(&mut self, process: WorkerId) {
+    fn on_leaving(&mut self, process: WorkerId) {
         let Some(worker) = self.processes.workers.get_mut(&process) else { return };
         if !std::mem::replace(&mut worker.stopping, true) {
             // Place no more actors there.
