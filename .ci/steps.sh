@@ -126,22 +126,25 @@ require_docker() {
   docker info >/dev/null 2>&1 || skip "the Docker daemon is not reachable"
 }
 
-# Builds the programs and the test targets that need optimization. It does nothing if they are up to date.
-# It omits `crawl` and `flights`, because they have many dependencies and only two long steps run them.
+# Builds the programs, the Python extension and the tests with real processes. It does nothing if they are up to date.
+# It omits the simulations, `crawl` and `flights`, because they take long to build and only long steps run them.
 step_optimized() {
-  cargo build --profile optimized --quiet --bin odeon --bin probe --bin poll --bin chat \
-    --test scenarios --test namespaces --test simulations
+  # If the macros were selected too, Cargo would compile them and all their users again, with other settings than for the programs.
+  cargo build --profile optimized --quiet --workspace --exclude odeon-macros --exclude odeon-testkit --lib \
+    --bin odeon --bin probe --bin poll --bin chat --test scenarios --test namespaces
 }
+
+# These scenarios keep both cores busy for long, so only `.ci/long heavy-scenarios` runs them.
+readonly HEAVY_SCENARIOS=(
+  a_rolling_restart takes_the_fronts deploying::incidents:: killed_in_a_rollout many_large_actors_wake
+  counted_once_while_questions_move a_new_version_and_a_rollback_fail_no_request a_flawed_version_is_refused_or_reverted
+  a_bundle_runs_on_the_hosts every_host_is_replaced_under_load
+)
 
 # Runs tests of the target `scenarios`. The arguments go to the test executable.
 scenarios() {
   step_optimized
   cargo test --profile optimized --test scenarios -- "$@"
-}
-
-build_extension() {
-  # If the macros were selected too, Cargo would compile them and all their users again, with other settings than for the programs.
-  cargo build --profile optimized --quiet --workspace --exclude odeon-macros --lib
 }
 
 # Puts the Python tools on the PATH, and the extension into python/odeon.
@@ -152,10 +155,9 @@ prepare_python() {
   python3 -c 'import ensurepip' 2>/dev/null || require '/usr/lib/python3*/ensurepip' python3-venv
   [ -x "$tools/bin/pip" ] || python3 -m venv "$tools"
   "$tools/bin/pip" install --quiet --disable-pip-version-check -r python/requirements.txt
-  build_extension
+  step_optimized
   # Every deployment compresses the extension, and two thirds of it are symbols.
   rm -f python/odeon/_native.abi3.so
   strip -o python/odeon/_native.abi3.so target/optimized/libodeon_python.so
-  step_optimized
   export PATH=$tools/bin:$PATH ODEON_BIN=$PWD/target/optimized
 }

@@ -54,7 +54,7 @@ def restart_the_worker(cluster):
     cluster.odeon("--agent", cluster.socket.replace("/h1/", "/h2/"), "workers", "restart", "w1")
 
 
-@pytest.mark.parametrize("stop", [stop_the_agent, restart_the_worker])
+@pytest.mark.parametrize("stop", [stop_the_agent, pytest.param(restart_the_worker, marks=pytest.mark.long)])
 def test_the_next_instance_gets_the_queue(stop, tmp_path):
     handled = Path(tmp_path, "handled")
     handled.touch()

@@ -389,7 +389,10 @@ def transfer_standalone(host, version, cents):
     return balance_in(done) or done.stderr
 
 
-@pytest.mark.parametrize("transfer", [transfer_in_worker, transfer_in_first_deploy, transfer_standalone])
+@pytest.mark.parametrize(
+    "transfer",
+    [transfer_in_worker, pytest.param(transfer_in_first_deploy, marks=pytest.mark.long), transfer_standalone],
+)
 def test_a_rename_is_refused_while_a_delivery_holds_the_message(transfer):
     with tempfile.TemporaryDirectory() as folder:
         host = Host(folder, "python")

@@ -43,6 +43,9 @@ pub mod advice;
 pub mod api;
 pub mod appended;
 mod backoff;
+#[cfg(feature = "simulation")]
+#[doc(hidden)]
+pub mod balance;
 pub mod bundle;
 pub mod capability;
 pub mod checked_json;

@@ -7,12 +7,10 @@
 //! | [`tables`] | tables on those replicas, with former holders and an operator |
 //! | [`forming`] | the decisions of seeds that form a cluster, without agents |
 //! | [`crowd`] | gossip between up to a thousand agents |
-//! | [`balance`] | that the message counters of all processes add up |
 //! | [`fuzz`] | every decoder, on a corpus and its mutations |
 //!
 //! [`seeds`] runs many seeds in parallel, and [`panics`] notices a panic in any task of a run.
 
-pub mod balance;
 pub mod convention;
 pub mod crowd;
 pub mod forming;

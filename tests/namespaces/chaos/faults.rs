@@ -1,6 +1,6 @@
 //! Chooses the faults and their times. They depend only on the seed and on the current leader.
 
-use odeon_testkit::Random;
+use fastrand::Rng;
 use std::{fmt, time::Duration};
 
 /// The number of hosts.
@@ -74,21 +74,21 @@ pub(crate) struct Step {
 /// See the module documentation.
 #[derive(Debug)]
 pub(crate) struct Dice {
-    random: Random,
+    random: Rng,
     /// The kinds that remain in this round.
     round: Vec<Kind>,
 }
 
 impl Dice {
     pub(crate) fn new(seed: u64) -> Self {
-        Self { random: Random::new(seed), round: Vec::new() }
+        Self { random: Rng::with_seed(seed), round: Vec::new() }
     }
 
     /// Chooses the next faults. It targets the leader's host more often than the others.
     pub(crate) fn step(&mut self, leader: usize) -> Step {
-        let host = if self.random.chance(40) { leader } else { self.below(HOSTS) };
+        let host = if self.chance(40) { leader } else { self.below(HOSTS) };
         let mut faults = vec![self.fault(host)];
-        if self.random.chance(25) {
+        if self.chance(25) {
             let host = (host + 1 + self.below(HOSTS - 1)) % HOSTS;
             faults.push(self.fault(host));
         }
@@ -106,7 +106,7 @@ impl Dice {
 
     /// Chooses a duration. Four in five are longer than a lease.
     fn lasts(&mut self) -> Duration {
-        if self.random.chance(80) { self.between(3200, 5000) } else { self.between(200, 2700) }
+        if self.chance(80) { self.between(3200, 5000) } else { self.between(200, 2700) }
     }
 
     fn between(&mut self, from_ms: usize, to_ms: usize) -> Duration {
@@ -114,7 +114,11 @@ impl Dice {
     }
 
     fn below(&mut self, end: usize) -> usize {
-        self.random.below(end as u64) as usize
+        self.random.usize(..end)
+    }
+
+    fn chance(&mut self, percent: usize) -> bool {
+        self.below(100) < percent
     }
 }
 

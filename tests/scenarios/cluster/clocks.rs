@@ -27,7 +27,7 @@ fn at(offset: &str, directory: &Path) -> PathBuf {
 }
 
 #[test]
-#[ignore = "needs faketime: .ci/run clocks"]
+#[ignore = "needs faketime: .ci/long clocks"]
 fn the_error_for_a_wrong_clock_shows_both_times() {
     let scripts = tempfile::tempdir().expect("a directory");
     let convention = Convention::one(&[]);
@@ -51,7 +51,7 @@ fn the_error_for_a_wrong_clock_shows_both_times() {
 }
 
 #[test]
-#[ignore = "needs faketime: .ci/run clocks"]
+#[ignore = "needs faketime: .ci/long clocks"]
 fn a_cluster_that_was_off_for_nine_days_forms_again() {
     let scripts = tempfile::tempdir().expect("a directory");
     let probe = executable("probe");
@@ -77,7 +77,7 @@ fn a_cluster_that_was_off_for_nine_days_forms_again() {
 }
 
 #[test]
-#[ignore = "needs faketime: .ci/run clocks"]
+#[ignore = "needs faketime: .ci/long clocks"]
 fn a_host_whose_clock_has_jumped_fires_no_reminder_early() {
     let scripts = tempfile::tempdir().expect("a directory");
     let mut convention = workflows::start(3, &[]);
@@ -102,7 +102,7 @@ fn a_host_whose_clock_has_jumped_fires_no_reminder_early() {
 }
 
 #[test]
-#[ignore = "needs faketime: .ci/run clocks"]
+#[ignore = "needs faketime: .ci/long clocks"]
 fn the_idempotency_keys_of_earlier_formats_are_honoured_within_their_day() {
     assert_key_is_honoured("3", 1_798_586_092);
     assert_key_is_honoured("4", 1_799_090_245);
@@ -121,7 +121,7 @@ fn assert_key_is_honoured(format: &str, used_at_seconds: u64) {
 }
 
 #[test]
-#[ignore = "needs faketime: .ci/run clocks"]
+#[ignore = "needs faketime: .ci/long clocks"]
 fn an_upgrade_finishes_although_all_certificates_have_expired() {
     let scripts = tempfile::tempdir().expect("a directory");
     let mut convention = Convention::start(3, &[]);
@@ -166,14 +166,14 @@ fn assert_cluster_survives(offset: &str, shifted_hosts: usize) {
 }
 
 #[test]
-#[ignore = "needs faketime: .ci/run clocks"]
+#[ignore = "needs faketime: .ci/long clocks"]
 fn hosts_rejoin_and_retries_continue_after_all_clocks_were_set_back() {
     assert_cluster_survives("-2h", 3);
 }
 
 mod slow {
     #[test]
-    #[ignore = "slow, and needs faketime: .ci/long damage"]
+    #[ignore = "needs faketime: .ci/long clocks"]
     fn hosts_rejoin_and_retries_continue_with_any_shift_of_one_clock_or_all() {
         for offset in ["-10m", "+10m", "-2h", "+2h", "-2d", "+2d"] {
             [1, 3].into_iter().for_each(|hosts| super::assert_cluster_survives(offset, hosts));

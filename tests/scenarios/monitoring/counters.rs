@@ -1,8 +1,10 @@
 //! The message counters of all processes in a cluster add up, even after one process was killed.
 
 use crate::harness::{Agent, Convention, alive, executable, kill, wait_for};
-use odeon_protocol::{Counts, Reason};
-use odeon_testkit::balance::{Balance, CountedProcess, Life, balance};
+use odeon_protocol::{
+    Counts, Reason,
+    balance::{Balance, CountedProcess, Life, balance},
+};
 use serde_json::{Value, json};
 use std::collections::BTreeMap;
 

@@ -1,5 +1,4 @@
-//! States in Postgres. `.ci/run postgres` installs the server and runs these tests, except for those in `slow`, which
-//! `.ci/long postgres` runs.
+//! States in Postgres. `.ci/long postgres` installs the server and runs these tests.
 
 mod backups;
 mod clients;

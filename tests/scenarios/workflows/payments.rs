@@ -1,6 +1,6 @@
 //! A mock of the payment service that `probe::orders` calls.
 
-use odeon_testkit::Random;
+use fastrand::Rng;
 use std::{
     collections::{BTreeMap, BTreeSet},
     sync::{Arc, Mutex, MutexGuard},
@@ -66,9 +66,9 @@ async fn serve(socket: TcpStream, state: Arc<Mutex<State>>) {
         let respond = respond.clone();
         state.ids.entry(order.to_owned()).or_default().insert(id.to_owned());
         state.calls += 1;
-        let mut random = Random::new(state.calls);
-        let delay = Duration::from_millis(state.slowest_ms - random.below(state.slowest_ms / 2 + 1));
-        let response = format!("{id} {}\n", random.below(100) >= state.failing_percent);
+        let mut random = Rng::with_seed(state.calls);
+        let delay = Duration::from_millis(state.slowest_ms - random.u64(..=state.slowest_ms / 2));
+        let response = format!("{id} {}\n", random.u64(..100) >= state.failing_percent);
         tokio::spawn(async move {
             tokio::time::sleep(delay).await;
             respond.send(response).await

@@ -5,7 +5,7 @@ use super::{
     *,
 };
 use crate::harness::wait_within;
-use odeon_testkit::Random;
+use fastrand::Rng;
 use std::time::{Duration, Instant};
 
 #[derive(Clone, Copy)]
@@ -22,9 +22,9 @@ pub(crate) const FULL: Size = Size { accounts: 1000, transfers: 100_000, kills: 
 
 /// Returns the payer, the payee and the amount. The amounts are so large that two faults do not cancel each other out.
 pub(crate) fn transfer(index: usize, accounts: usize) -> (usize, usize, i64) {
-    let mut random = Random::new(index as u64);
-    let mut account = || random.below(accounts as u64) as usize;
-    (account(), account(), random.below(1 << 40) as i64)
+    let mut random = Rng::with_seed(index as u64);
+    let mut account = || random.usize(..accounts);
+    (account(), account(), random.i64(0..1 << 40))
 }
 
 pub(crate) fn request(transfer: (usize, usize, i64), repeat: Repeat) -> Request {

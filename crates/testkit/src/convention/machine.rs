@@ -5,13 +5,13 @@ use super::{
     programs::{self, Programs, WorkerProgram, Workload},
     stage::{self, StageEvent},
 };
-use crate::balance::{self, Life};
 use odeon_node::{
     Agent, AgentConfig, Bind, StartError, WorkerCommand,
     convention::{ConventionHandle, Lease, SimulatedDisk, SimulatedMachine},
     identity::{Belonging, DataDir},
     recovery::{RestoreRequest, recover_simulated, restore_simulated},
 };
+use odeon_protocol::balance::{self, Life};
 use odeon_protocol::{
     Direct, Time,
     control::Refusal,

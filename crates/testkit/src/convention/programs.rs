@@ -8,10 +8,10 @@ use super::{
     stage::{self, StageEvent},
     traffic::receivers::Receiver,
 };
-use crate::balance::{self, Life};
 use bytes::BytesMut;
 use odeon::{ActorRef, simulation::SimulatedWorker};
 use odeon_node::{SimulatedProcess, SpawnSimulated};
+use odeon_protocol::balance::{self, Life};
 use odeon_protocol::{ExitCause, Serial, Time, erase::boxed, frame::Splitter};
 use odeon_transport::socket::{Socket, SocketReader, SocketWriter};
 use parking_lot::Mutex;

@@ -2,7 +2,7 @@
 //!
 //! It is thread-local, because a whole run executes on one thread.
 
-use crate::balance;
+use odeon_protocol::balance;
 use std::{cell::RefCell, collections::BTreeMap, mem, time::Duration};
 
 /// The host and the process whose actors are running.

@@ -2,7 +2,6 @@
 //!
 //! The library has no unit tests, because Cargo would compile all of it a second time for them.
 
-mod balance;
 mod checks;
 mod first_seed;
 mod forming;

@@ -1,15 +1,13 @@
 //! Runs after the faults have healed, until all hosts agree, nothing is in flight, and every name responds.
 
 use super::{AGREEMENT_TIMEOUT, ConventionWorld};
-use crate::{
-    balance::balance,
-    convention::{
-        actors::{Attempt, NAMES},
-        checks::{disagreement, without_holder},
-        machine::{KeptMessages, SimulatedHost},
-        stage,
-    },
+use crate::convention::{
+    actors::{Attempt, NAMES},
+    checks::{disagreement, without_holder},
+    machine::{KeptMessages, SimulatedHost},
+    stage,
 };
+use odeon_protocol::balance::balance;
 use std::{collections::BTreeSet, time::Duration};
 
 /// The number of tells before each ask, after all faults have healed.

@@ -13,7 +13,10 @@
 //! BA-2 and BA-3 need the counters of every process, but a killed process's activity after its last report to the agent is unknown. If any
 //! process was killed, only BA-1 is checked, and the killed processes are listed.
 
-use odeon_protocol::Counts;
+#[cfg(test)]
+mod tests;
+
+use crate::Counts;
 use std::fmt;
 
 /// The state of a process when its counters are read.

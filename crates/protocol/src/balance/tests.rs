@@ -1,7 +1,5 @@
-//! The check that the message counters add up.
-
-use odeon_protocol::{Counts, Reason};
-use odeon_testkit::balance::{CountedProcess, Life, balance};
+use super::{CountedProcess, Life, balance};
+use crate::{Counts, Reason};
 
 fn sender(life: Life, accepted: u64, settled: u64, returned: u64, unsettled: u64) -> CountedProcess {
     let outstanding = accepted - settled - returned - unsettled;
