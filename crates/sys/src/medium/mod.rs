@@ -2,9 +2,11 @@
 
 mod on_disk;
 mod simulated;
+mod uncached;
 mod verified;
 
 pub use simulated::SimulatedDisk;
+pub(crate) use uncached::UncachedFile;
 
 use crate::reserve::Allowance;
 use on_disk::OnDisk;
@@ -93,6 +95,12 @@ impl Medium {
             }
             Self::Simulated(disk) => Ok(Box::new(disk.clone())),
         }
+    }
+
+    /// Opens an existing file for direct I/O, if it is on a disk that has it.
+    pub(crate) fn open_uncached(&self) -> Option<UncachedFile> {
+        let Self::File(path) = self else { return None };
+        UncachedFile::open(path)
     }
 
     /// Returns another file in the same folder.

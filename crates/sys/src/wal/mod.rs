@@ -1,34 +1,31 @@
 //! A write-ahead log: two files, of which one takes frames while a checkpoint empties the other.
 //!
 //! ```text
-//! file = frame | frame | … | seal | unused blocks | end mark | end mark
+//! file = frame | frame | … | unused blocks | seal | end mark | end mark
 //! ```
 //!
 //! Each part takes whole blocks, so no write touches a block with a committed frame. The files are filled with zeros ahead of use and then
-//! reused, so that a commit needs no metadata update of the file system.
+//! reused, so that a commit needs no metadata update of the file system. Frames bypass the page cache where that is possible.
 //!
 //! Each frame is synced before the next one is written, so only the last one can be torn. After the sync, an empty frame with the next
-//! sequence number follows as a seal. A missing frame is therefore damage, not a torn write, if any later frame or seal exists.
+//! sequence number is written as a seal. A missing frame is therefore damage, not a torn write, if any later frame or seal exists. The
+//! seal goes into the other file, so that the next sync does not have to write it.
 //!
 //! The end marks are synced before any frame uses the space in front of them, so a file without one was cut.
 
+mod file;
 mod frame;
 mod stored;
+#[cfg(test)]
+mod tests;
 
 pub use stored::{LogLoss, StoredLog};
 
 use crate::medium::Medium;
-use frame::{BLOCK_BYTES, Layout};
-use redb::StorageBackend;
+use file::LogFile;
+use frame::Layout;
 use std::{collections::BTreeSet, io};
 
-/// There are two marks, so that damage to one is not taken for a cut.
-const END_BYTES: u64 = 2 * BLOCK_BYTES;
-/// The space after a frame, for its seal and the end marks.
-const TAIL_BYTES: u64 = BLOCK_BYTES + END_BYTES;
-/// A file grows by its own size, within these limits.
-const GROWTH_BYTES_MIN: u64 = 128 << 10;
-const GROWTH_BYTES_MAX: u64 = 4 << 20;
 /// Kept free for deletions, so that an operator can make room on a full disk.
 const RESERVE_BYTES: u64 = 256 << 10;
 
@@ -87,57 +84,11 @@ enum Failure {
     Write(u64),
 }
 
-#[derive(Debug)]
-struct LogFile {
-    medium: Medium,
-    file: Box<dyn StorageBackend>,
-    /// The length up to which the file has been written and synced.
-    allocated: u64,
-    end_mark: Vec<u8>,
-}
-
-impl LogFile {
-    fn allocate(&mut self, end: u64) -> io::Result<()> {
-        if self.allocated >= end {
-            return Ok(());
-        }
-        let needed = end.next_multiple_of(GROWTH_BYTES_MIN);
-        let wanted = needed.max(self.allocated + self.allocated.clamp(GROWTH_BYTES_MIN, GROWTH_BYTES_MAX));
-        // On a nearly full disk a smaller step may still fit.
-        self.grow(wanted).or_else(|error| if needed < wanted { self.grow(needed) } else { Err(error) })
-    }
-
-    fn grow(&mut self, length: u64) -> io::Result<()> {
-        self.file.set_len(length)?;
-        // Linux may cache a larger write as a single unit. Every later commit to that unit then takes time in proportion to its size,
-        // and is counted as a write of all of it, also against a container's limits.
-        let zeros = [0; BLOCK_BYTES as usize];
-        for offset in (self.allocated..length - END_BYTES).step_by(zeros.len()) {
-            self.file.write(offset, &zeros)?;
-        }
-        self.end_at(length)
-    }
-
-    fn end_at(&mut self, length: u64) -> io::Result<()> {
-        for offset in (length - END_BYTES..length).step_by(self.end_mark.len()) {
-            self.file.write(offset, &self.end_mark)?;
-        }
-        self.file.sync_data()?;
-        self.allocated = length;
-        Ok(())
-    }
-}
-
 impl WriteAheadLog {
     /// Creates empty files. Earlier ones must have been removed.
     pub fn create(beside: &Medium, name: LogName, sequence: u64) -> io::Result<Self> {
         let id = name.id;
-        let create = |name: &str| -> io::Result<LogFile> {
-            let medium = beside.sibling(name);
-            let mut file = LogFile { file: medium.open_raw()?, medium, allocated: 0, end_mark: frame::end_mark(id) };
-            file.allocate(GROWTH_BYTES_MIN)?;
-            Ok(file)
-        };
+        let create = |name: &str| LogFile::create(beside.sibling(name), id);
         let [first, second] = Layout::Blocks.names(name);
         Ok(Self { files: [create(&first)?, create(&second)?], active: 0, offset: 0, sequence, id, failure: None })
     }
@@ -167,25 +118,24 @@ impl WriteAheadLog {
         let size = encoded.len() as u64;
         let end = self.offset + size;
         let reserve = if space == Space::Reserve { 0 } else { RESERVE_BYTES };
-        if let Err(error) = log.allocate(end + TAIL_BYTES + reserve) {
+        if let Err(error) = log.allocate(end + reserve) {
             self.failure = self.failure.filter(|old| matches!(old, Failure::Write(_))).or(Some(Failure::NoSpace(size)));
             return Err(error);
         }
         self.failure = Some(Failure::Write(size));
-        log.file.write(self.offset, &encoded)?;
-        log.file.sync_data()?;
+        log.commit(self.offset, &encoded)?;
         self.offset = end;
         self.sequence += 1;
         self.failure = None;
         // The frame is committed without its seal, which only helps to detect damage.
-        drop(log.file.write(end, &frame::encode(self.id, self.sequence + 1, &[])));
+        drop(self.files[1 - self.active].seal(self.sequence));
         Ok(())
     }
 
     /// Grows the active file so that the frame that failed last would fit.
     pub fn allocate_for_retry(&mut self) -> io::Result<()> {
         let (Some(Failure::NoSpace(size)) | Some(Failure::Write(size))) = self.failure else { return Ok(()) };
-        self.files[self.active].allocate(self.offset + size + TAIL_BYTES + RESERVE_BYTES)
+        self.files[self.active].allocate(self.offset + size + RESERVE_BYTES)
     }
 
     /// Switches to the other file, whose frames a checkpoint must have covered. Returns the last sequence number in the previous file.
@@ -202,11 +152,7 @@ impl WriteAheadLog {
 
     /// Returns the space of both files to the file system. A checkpoint must have covered all frames.
     pub fn shrink(&mut self) -> io::Result<()> {
-        for log in &mut self.files {
-            log.end_at(GROWTH_BYTES_MIN)?;
-            log.file.set_len(GROWTH_BYTES_MIN)?;
-        }
-        Ok(())
+        self.files.iter_mut().try_for_each(LogFile::shrink)
     }
 
     /// Returns whether a file was removed from outside.

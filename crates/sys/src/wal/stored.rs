@@ -1,7 +1,8 @@
 //! Reads the log that an earlier run has left. Only one frame is in memory at a time.
 
 use super::{
-    GROWTH_BYTES_MIN, LogName,
+    LogName,
+    file::GROWTH_BYTES_MIN,
     frame::{self, HEADER_BYTES, Header, Layout},
 };
 use crate::medium::Medium;
@@ -114,7 +115,7 @@ impl StoredLog {
     #[must_use]
     pub fn loss(&self, is_expected: bool) -> Option<LogLoss> {
         match self.last - self.after - self.frames.len() as u64 {
-            0 if is_expected && self.files.iter().filter(|file| file.is_whole).count() < 2 => Some(LogLoss::Files),
+            _ if is_expected && self.files.iter().filter(|file| file.is_whole).count() < 2 => Some(LogLoss::Files),
             0 => None,
             missing => Some(LogLoss::Commits(missing)),
         }
