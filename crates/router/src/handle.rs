@@ -57,6 +57,8 @@ pub struct LinkedProcess {
     pub id: WorkerId,
     /// How it is connected to the agent.
     pub kind: LinkedKind,
+    /// Whether it remembers the addresses of names. The command line and the HTTP gateway do not.
+    pub caches_names: bool,
 }
 
 /// How a process is connected to the agent.
@@ -103,6 +105,9 @@ impl RouterHandle {
         let id = process.id;
         let outbox = Outbox::with_urgent_limit(HELD_BYTES, UNREAD_BYTES);
         let (pace, not_reading) = self.with(|router| router.attach(id, name.to_owned(), outbox.clone(), blocks));
+        if !process.caches_names {
+            self.with(|router| router.announce_no_names_to(id));
+        }
         let gate = self.with(|router| router.budget.processes.clone());
         then();
         let state = self.state.clone();

@@ -190,7 +190,7 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let routes = axum::Router::new().route("/healthz", axum::routing::get(|| async { "alive" }));
-        let pipeline = RequestPipeline::new(Arc::default(), Arc::default(), routes);
+        let pipeline = RequestPipeline::new(Arc::default(), Arc::default(), routes.into());
         tokio::spawn(async move { serve(&listener, Arc::new(pipeline), CancellationToken::new()).await });
         let request = async |path: &str| {
             let mut stream = TcpStream::connect(address).await.unwrap();

@@ -5,7 +5,8 @@
 //! | `port`, `credentials` | the listener, its tokens and its certificate |
 //! | `connections`, `pipeline`, `body`, `guard`, `socket_owner` | the steps that every request passes through, including access control |
 //! | `routes` | the table of routes, with the access and the handler of each |
-//! | `actors` | creating and stopping actors, and sending messages to them |
+//! | `actors` | creating and stopping actors |
+//! | `messages` | asks and tells |
 //! | `live` | topics and streaming replies, as server-sent events |
 //! | `queries` | lists, statistics, logs and events |
 //! | `probes` | liveness, readiness and metrics |
@@ -21,6 +22,7 @@ mod dashboard;
 mod error;
 mod guard;
 mod live;
+mod messages;
 mod openapi;
 mod pipeline;
 mod port;
@@ -44,9 +46,11 @@ use odeon_protocol::{
     Address, Reason,
     api::Request,
     control::{Refusal, Spec},
+    limits::ASK_WAIT,
     operator::OperatorCommand,
 };
 use odeon_transport::{json_client::JsonClient, socket::Socket};
+use pipeline::Routes;
 pub(crate) use port::{HttpPort, PortError};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
@@ -83,7 +87,7 @@ pub(crate) async fn serve(port: HttpPort, socket: Socket, parts: HttpParts) -> i
     let gateway = Arc::new(inner_client::connect(socket, "http").await?);
     let streams = live::EventStreams::new(connections::most() / 2, stop.clone());
     let shared = Arc::new(HttpState { convention, gateway, controller, metrics: metrics.clone(), tracer, streams });
-    let routes = routes::router().with_state(shared);
+    let routes = Routes::of_agent(shared);
     port.serve(routes, metrics, stop).await;
     Ok(())
 }
@@ -140,6 +144,23 @@ fn switch(name: &str, value: Option<&str>) -> Result<bool, HttpError> {
 
 fn bad_query(text: String) -> HttpError {
     HttpError::new(StatusCode::BAD_REQUEST, "request", text)
+}
+
+fn unparsable_uri() -> HttpError {
+    bad_query("the path or the query cannot be parsed. Both must be percent-encoded UTF-8".to_owned())
+}
+
+/// Parses a timeout and caps it at [`WAIT_MAX`].
+fn wait(timeout: Option<&str>) -> Result<Duration, HttpError> {
+    let Some(text) = timeout else { return Ok(ASK_WAIT) };
+    let wait = duration(text).ok_or_else(|| {
+        HttpError::new(
+            StatusCode::BAD_REQUEST,
+            "timeout",
+            format!("{text:?} is not a duration. Use a value such as 250ms, 5s or 1m"),
+        )
+    })?;
+    Ok(wait.min(WAIT_MAX))
 }
 
 fn address(target: &str) -> Result<Address, HttpError> {

@@ -3,16 +3,19 @@
 //! They are one function instead of middleware layers, because axum clones and boxes all inner layers for each layer and request.
 
 use super::{
+    HttpState,
     body::{BodyBudget, BodyError},
     error::HttpError,
     guard::{AccessRules, Caller, Peer},
+    messages::{self, MessageRoute},
+    routes, unparsable_uri,
 };
 use crate::observe::metrics::Metrics;
 use axum::{
     Router,
-    body::Body,
-    extract::DefaultBodyLimit,
-    http::{Request, StatusCode, header},
+    body::{Body, Bytes},
+    extract::{DefaultBodyLimit, State},
+    http::{Request, StatusCode, header, request::Parts},
     response::{IntoResponse, Response},
 };
 use hyper::{body::Incoming, service::Service};
@@ -21,45 +24,72 @@ use odeon_protocol::limits::{BODY_BYTES_MAX, HTTP_BODY_WAIT};
 use std::sync::Arc;
 use tokio::time::timeout;
 
+/// The handlers of a port.
+pub(super) struct Routes {
+    router: TowerToHyperService<Router>,
+    /// `None` while the agent is joining.
+    agent: Option<Arc<HttpState>>,
+}
+
+impl From<Router> for Routes {
+    fn from(router: Router) -> Self {
+        Self { router: TowerToHyperService::new(router), agent: None }
+    }
+}
+
+impl Routes {
+    pub(super) fn of_agent(state: Arc<HttpState>) -> Self {
+        Self { agent: Some(state.clone()), ..routes::router().with_state(state).into() }
+    }
+
+    async fn call(&self, mut head: Parts, body: Bytes, caller: Caller) -> Response {
+        match MessageRoute::of(&head).zip(self.agent.clone()) {
+            Some((MessageRoute::Ask, agent)) => messages::ask(State(agent), head, body).await.into_response(),
+            Some((MessageRoute::Tell, agent)) => messages::tell(State(agent), head, body).await.into_response(),
+            None => {
+                head.extensions.insert(caller);
+                let mut request = Request::from_parts(head, Body::from(body));
+                DefaultBodyLimit::max(BODY_BYTES_MAX).apply(&mut request);
+                // It is boxed so that the future of a message stays small.
+                let Ok(response) = Box::pin(self.router.call(request)).await;
+                explain(response)
+            }
+        }
+    }
+}
+
 /// See the module documentation.
 pub(super) struct RequestPipeline {
     pub(super) rules: Arc<AccessRules>,
     bodies: BodyBudget,
     metrics: Arc<Metrics>,
-    routes: TowerToHyperService<Router>,
+    routes: Routes,
 }
 
 impl RequestPipeline {
-    pub(super) fn new(rules: Arc<AccessRules>, metrics: Arc<Metrics>, routes: Router) -> Self {
-        Self { rules, bodies: BodyBudget::new(), metrics, routes: TowerToHyperService::new(routes) }
+    pub(super) fn new(rules: Arc<AccessRules>, metrics: Arc<Metrics>, routes: Routes) -> Self {
+        Self { rules, bodies: BodyBudget::new(), metrics, routes }
     }
 
-    pub(super) async fn respond(&self, mut request: Request<Incoming>, peer: Peer) -> Response {
-        match self.rules.check(peer.user, request.method(), request.uri().path(), request.headers()) {
-            Ok(rights) => request.extensions_mut().insert(Caller { rights, ip: peer.ip }),
+    /// Checks the access, reads the whole body with a timeout, and then runs the handler.
+    pub(super) async fn respond(&self, request: Request<Incoming>, peer: Peer) -> Response {
+        let (head, body) = request.into_parts();
+        let caller = match self.rules.check(peer.user, &head.method, head.uri.path(), &head.headers) {
+            Ok(rights) => Caller { rights, ip: peer.ip },
             Err(error) => return error.into_response(),
         };
         self.metrics.http_requests.add(1);
-        explain(self.route(request).await)
-    }
-
-    /// Reads the whole body, with a timeout, and then runs the handler.
-    async fn route(&self, request: Request<Incoming>) -> Response {
-        let (head, body) = request.into_parts();
         match timeout(HTTP_BODY_WAIT, self.bodies.read(Body::new(body))).await {
             Ok(Ok((body, _share))) => {
                 // Strip a byte order mark, which some editors add and JSON does not allow.
                 let start = if body.starts_with(b"\xef\xbb\xbf") { 3 } else { 0 };
-                let mut request = Request::from_parts(head, Body::from(body.slice(start..)));
-                DefaultBodyLimit::max(BODY_BYTES_MAX).apply(&mut request);
-                let Ok(response) = self.routes.call(request).await;
-                response
+                self.routes.call(head, body.slice(start..), caller).await
             }
             Ok(Err(BodyError::Busy)) => {
                 let text = "the agent is handling too many large requests. Retry in a second".to_owned();
                 HttpError::new(StatusCode::TOO_MANY_REQUESTS, "full", text).into_response()
             }
-            Ok(Err(BodyError::TooBig)) => StatusCode::PAYLOAD_TOO_LARGE.into_response(),
+            Ok(Err(BodyError::TooBig)) => too_big().into_response(),
             Err(_) => {
                 let text = format!("the request body was not fully received within {} s", HTTP_BODY_WAIT.as_secs());
                 HttpError::new(StatusCode::REQUEST_TIMEOUT, "timeout", text).into_response()
@@ -68,21 +98,24 @@ impl RequestPipeline {
     }
 }
 
+fn too_big() -> HttpError {
+    let text = format!("the request body exceeds the limit of {} MiB", BODY_BYTES_MAX >> 20);
+    HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, "too_big", text)
+}
+
 /// Converts axum's own rejections to the JSON error format.
 fn explain(response: Response) -> Response {
     let is_json = response.headers().get(header::CONTENT_TYPE).is_some_and(|kind| kind == "application/json");
-    let (kind, text) = match response.status() {
+    let error = match response.status() {
         _ if is_json => return response,
-        StatusCode::PAYLOAD_TOO_LARGE => {
-            ("too_big", format!("the request body exceeds the limit of {} MiB", BODY_BYTES_MAX >> 20))
+        StatusCode::PAYLOAD_TOO_LARGE => too_big(),
+        StatusCode::METHOD_NOT_ALLOWED => {
+            HttpError::new(StatusCode::METHOD_NOT_ALLOWED, "method", "this endpoint does not support this method")
         }
-        StatusCode::METHOD_NOT_ALLOWED => ("method", "this endpoint does not support this method".to_owned()),
-        StatusCode::BAD_REQUEST => {
-            ("request", "the path or the query cannot be parsed. Both must be percent-encoded UTF-8".to_owned())
-        }
+        StatusCode::BAD_REQUEST => unparsable_uri(),
         _ => return response,
     };
-    let mut error = HttpError::new(response.status(), kind, text).into_response();
+    let mut error = error.into_response();
     error.headers_mut().extend(response.headers().get(header::ALLOW).map(|methods| (header::ALLOW, methods.clone())));
     error
 }

@@ -4,7 +4,7 @@ use super::{
     HttpError, connections,
     credentials::{CredentialError, Credentials},
     guard::AccessRules,
-    pipeline::RequestPipeline,
+    pipeline::{RequestPipeline, Routes},
 };
 use crate::{
     config::{AgentConfig, Bind},
@@ -64,10 +64,10 @@ impl HttpPort {
         let stop = CancellationToken::new();
         // A connection that stayed open would keep getting these routes.
         let _close_connections = stop.clone().drop_guard();
-        self.serve(routes, Arc::default(), stop).await;
+        self.serve(routes.into(), Arc::default(), stop).await;
     }
 
-    pub(super) async fn serve(&self, routes: Router, metrics: Arc<Metrics>, stop: CancellationToken) {
+    pub(super) async fn serve(&self, routes: Routes, metrics: Arc<Metrics>, stop: CancellationToken) {
         let reload = async {
             loop {
                 sleep(RELOAD_INTERVAL).await;

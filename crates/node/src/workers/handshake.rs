@@ -79,7 +79,7 @@ async fn admit(
         ProcessGreeting::Remote(_) => LinkedKind::Remote,
         _ => LinkedKind::Local,
     };
-    let process = LinkedProcess { id, kind };
+    let process = LinkedProcess { id, kind, caches_names: hello.runs_system };
     let (reply, answer) = oneshot::channel();
     kit.events.push(WorkerEvent::Hello { process: id, greeting, hello: Box::new(hello), reply });
     let admission = answer.await.unwrap_or(Err(AdmissionError::Stopping)).map_err(HandshakeError::Refused);

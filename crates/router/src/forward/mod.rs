@@ -77,6 +77,7 @@ struct LocalProcess {
     name: String,
     /// Whether a warning about this process has been logged. Only one is logged.
     warned: bool,
+    caches_names: bool,
     blocks: usize,
     pace: Arc<Pace>,
     /// Notified to close the link when the process has stopped reading.
@@ -202,8 +203,18 @@ impl Router {
         let blocks = blocks.len();
         let kept = (pace.clone(), not_reading.clone());
         let taken = (0, Duration::ZERO);
-        self.processes
-            .insert(id, LocalProcess { outbox, withheld: None, name, warned: false, blocks, pace, not_reading, taken });
+        let process = LocalProcess {
+            outbox,
+            withheld: None,
+            name,
+            warned: false,
+            caches_names: true,
+            blocks,
+            pace,
+            not_reading,
+            taken,
+        };
+        self.processes.insert(id, process);
         kept
     }
 
@@ -430,7 +441,7 @@ impl Router {
             header.to_epoch = known.epoch;
             frame::set_to(&mut frame, known.place, known.epoch);
             if let FrameOrigin::Process(process) = origin {
-                self.tell_where(process, &name.as_str().into(), known);
+                self.tell_where(process, &name, known);
             }
         }
         if matches!(origin, FrameOrigin::Peer(_)) && self.bounced.has(header.from, header.flow, header.to) {

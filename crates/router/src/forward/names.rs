@@ -224,11 +224,18 @@ impl Router {
         self.metrics.held_bytes.set(self.holds.bytes() as u64);
     }
 
+    /// Records that a process has no use for the addresses of names.
+    pub(crate) fn announce_no_names_to(&mut self, process: WorkerId) {
+        self.processes.entry(process).and_modify(|process| process.caches_names = false);
+    }
+
     /// Sends the address of a name to a process, once per epoch. Troupes are skipped, because this agent chooses a member for each message.
-    pub(super) fn tell_where(&mut self, process: WorkerId, name: &Arc<str>, known: NamePlace) {
-        if known.place.serial.is_troupe() {
+    pub(super) fn tell_where(&mut self, process: WorkerId, name: &str, known: NamePlace) {
+        let caches_names = self.processes.get(&process).is_some_and(|process| process.caches_names);
+        if known.place.serial.is_troupe() || !caches_names {
             return;
         }
+        let name = Arc::<str>::from(name);
         let (epoch, told) = self.told.entry(name.clone()).or_default();
         if *epoch != known.epoch {
             *epoch = known.epoch;
@@ -236,7 +243,7 @@ impl Router {
         }
         if !told.contains(&process) {
             told.push(process);
-            let message = FromAgent::Resolved { name: name.clone(), place: known.place, epoch: known.epoch };
+            let message = FromAgent::Resolved { name, place: known.place, epoch: known.epoch };
             self.control(process, &message);
         }
     }

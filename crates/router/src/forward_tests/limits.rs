@@ -99,7 +99,13 @@ async fn a_supervised_worker_that_stops_reading_is_lost_only_when_it_has_exited(
     let peers = Arc::new(Sent::default());
     let handle = RouterHandle::new(&thread, ME, Boot(10), peers, Sender::new(&events), Arc::default());
     let (ours, theirs) = Socket::memory();
-    handle.attach(LinkedProcess { id: W1, kind: LinkedKind::Supervised }, "frozen", ours, &[2], || {});
+    handle.attach(
+        LinkedProcess { id: W1, kind: LinkedKind::Supervised, caches_names: true },
+        "frozen",
+        ours,
+        &[2],
+        || {},
+    );
     let tell = large(Kind::Tell, at(FAR, 2, 1), at(ME, 2, 1), 1 << 20);
     handle.take_from_peer(FAR, vec![BytesMut::from(&tell.bytes()[..])]);
     handle.with(|router| {

@@ -252,6 +252,19 @@ async fn held_frames_go_to_the_newest_known_address() {
     assert!(world.out(W2).await.is_empty());
 }
 
+#[test]
+fn only_a_process_that_caches_names_is_sent_their_addresses() {
+    let mut world = World::new();
+    world.router.announce_no_names_to(W2);
+    for (process, block) in [(W1, 2), (W2, 3)] {
+        world.take(process, &message(Kind::Tell, at(ME, block, 1), Direct::NONE, Some("n")));
+    }
+    world.router.resolved(&"n".into(), NamePlace { place: at(FAR, 3, 9), epoch: 4 });
+    world.take(W2, &message(Kind::Tell, at(ME, 3, 1), Direct::NONE, Some("n")));
+    assert_eq!(world.far().len(), 3);
+    assert_eq!(Vec::from_iter(world.outboxes.iter().map(|outbox| outbox.queued() > 0)), [true, false]);
+}
+
 #[tokio::test]
 async fn losing_a_process_fails_its_open_asks_and_returns_undelivered_messages() {
     let mut world = World::new();

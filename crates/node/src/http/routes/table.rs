@@ -5,7 +5,7 @@ use super::{
     Success::{self, Accepted, Asked, Created, List, One, Page, Readiness, Text, Told},
 };
 use crate::http::{
-    actors, live, openapi, probes,
+    actors, live, messages, openapi, probes,
     queries::{self, answer, list},
     workflows,
 };
@@ -45,9 +45,9 @@ pub(in crate::http) static ROUTES: &[Route] = routes! {
     delete "/v1/actors/{*target}" (Full) "Stop, kill or delete an actor":
         &["kill", "delete"], Accepted, actors::stop;
     post "/v1/ask/{*target}/{message}" (Full) "Ask any actor":
-        ASK, Asked, actors::ask;
+        ASK, Asked, messages::ask;
     post "/v1/tell/{*target}/{message}" (Full) "Tell any actor":
-        TELL, Told, actors::tell;
+        TELL, Told, messages::tell;
     get "/v1/topics/{*topic}" (Full) "Receive the messages of a topic":
         &[], Text("text/event-stream"), live::subscribe;
     get "/v1/status" (Read) "Summarize the cluster":

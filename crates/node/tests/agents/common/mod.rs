@@ -229,7 +229,9 @@ impl Process {
 
     async fn greet(agent: &Agent, protocol: u8, role: Role, types: Vec<TypeInfo>) -> (FromAgent, Socket) {
         let mut socket = agent.connect();
-        socket.send_first(control(&ToAgent::Hello(hello(protocol, role, types))).bytes(), &[]).await.unwrap();
+        let hello = control(&ToAgent::Hello(hello(protocol, role, types)));
+        let hello = hello.with_header(Header { flags: flags::RUNS_SYSTEM, ..hello.header });
+        socket.send_first(hello.bytes(), &[]).await.unwrap();
         let (bytes, _) = socket.receive_first().await.unwrap();
         (decode(&Frame::read(bytes.freeze()).unwrap().body()).unwrap(), socket)
     }
