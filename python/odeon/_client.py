@@ -38,8 +38,9 @@ def connect(path: str | os.PathLike[str] | None = None) -> System:
 
     It connects at its first use, and again after a fork or a restart of the agent. Any thread or event loop can use it.
 
-    The client sends its remaining tells when the program exits. After a `fork`, its references stay valid. Its inboxes
-    and subscriptions stay with the parent, and so does everything that belongs to a worker.
+    The client sends its remaining tells when the program exits. They are lost if the agent does not read them within
+    10 s. After a `fork`, its references stay valid. Its inboxes and subscriptions stay with the parent, and so does
+    everything that belongs to a worker.
     """
     agent = Path(_native.System.default_socket() if path is None else path).absolute()
     return _client(agent, lambda: _native.System.client(agent))
