@@ -10,6 +10,7 @@ from collections.abc import Callable
 from pathlib import Path
 
 from . import _native, _stream
+from ._errors import Unreachable
 from ._system import System
 
 _clients: dict[object, "_Client"] = {}
@@ -38,9 +39,9 @@ def connect(path: str | os.PathLike[str] | None = None) -> System:
 
     It connects at its first use, and again after a fork or a restart of the agent. Any thread or event loop can use it.
 
-    The client sends its remaining tells when the program exits. They are lost if the agent does not read them within
-    10 s. After a `fork`, its references stay valid. Its inboxes and subscriptions stay with the parent, and so does
-    everything that belongs to a worker.
+    The client sends its remaining tells when the program exits. If the agent does not read them within 10 s, the
+    program prints an error and exits with the code 1. After a `fork`, its references stay valid. Its inboxes and
+    subscriptions stay with the parent, and so does everything that belongs to a worker.
     """
     agent = Path(_native.System.default_socket() if path is None else path).absolute()
     return _client(agent, lambda: _native.System.client(agent))
@@ -53,11 +54,26 @@ def connect_remote(addresses: str, token: str) -> System:
 
 @atexit.register
 def _flush() -> None:
-    """Sends the tells that are still queued."""
+    """Sends the tells that are still queued, and lets the program fail if it cannot."""
     _stream.close_all()
+    has_failed = False
     while _clients:
-        if (stopping := _clients.popitem()[1]._system.stop()) is not None:
-            stopping.block()
+        try:
+            if (stopping := _clients.popitem()[1]._system.stop()) is not None:
+                stopping.block()
+        except Unreachable as error:
+            print(f"odeon: {error}", file=sys.stderr, flush=True)
+            has_failed = True
+    if has_failed:
+        _fail_at_exit()
+
+
+def _fail_at_exit() -> None:
+    if (multiprocessing := sys.modules.get("multiprocessing")) and multiprocessing.parent_process():
+        # Such a child ends without the interpreter's cleanup.
+        sys.stdout.flush()
+        os._exit(1)
+    _native.fail_at_exit()
 
 
 def _flush_in_multiprocessing() -> None:

@@ -224,6 +224,9 @@ class System(Access):
         await wait(self._system.stopping())
 
     async def stop(self) -> None:
-        """Stops the actors of this process. A client sends its remaining messages and disconnects."""
+        """Stops the actors of this process. A client sends its remaining messages and disconnects.
+
+        Raises `Unreachable` if messages are queued, and the agent exits or does not read them within 10 s.
+        """
         if (stopping := self._system.stop()) is not None:
             await wait(stopping)

@@ -154,6 +154,26 @@ def test_a_client_waits_at_its_exit_for_an_agent_that_is_paused():
         until(lambda: all(cluster.system.named(Counter, key).blocking.ask(Get()).value == 120 for key in range(60)))
 
 
+def test_a_client_fails_at_its_exit_if_the_agent_stays_paused(tmp_path):
+    unclosed = tmp_path / "unclosed"
+    program = f"file = open({str(unclosed)!r}, 'w')\nfile.write('kept')\n{MORE_THAN_THE_LINK_HOLDS}"
+    pipes = {"stdin": subprocess.PIPE, "stderr": subprocess.PIPE}
+    with (
+        dev_cluster(WORKER) as cluster,
+        running(sys.executable, "-c", program, ODEON_AGENT=cluster.socket, **pipes) as client,
+    ):
+        agent = cluster.hosts[0]["pid"]
+        client.stdout.readline()
+        os.kill(agent, signal.SIGSTOP)
+        try:
+            _, errors = client.communicate("\n", timeout=60)
+        finally:
+            os.kill(agent, signal.SIGCONT)
+    assert client.returncode == 1
+    assert "up to 7200 messages of this process are lost" in errors
+    assert unclosed.read_text() == "kept"
+
+
 WSGI = """
 import odeon
 from worker import Add, Counter, Get

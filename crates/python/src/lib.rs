@@ -11,6 +11,7 @@ mod connection;
 mod context;
 mod definition;
 mod errors;
+mod exit;
 mod fork;
 mod hosting;
 mod operation;
@@ -32,6 +33,7 @@ mod _native {
         codec::{Codec, has_mixed_keys, report_sent_values_to},
         context::{Context, Pipe, ReplyTo},
         definition::{ActorType, MessageType},
+        exit::fail_at_exit,
         fork::after_fork,
         hosting::{Runner, TestSystem, Worker},
         operation::{Doorbell, Operation},

@@ -182,6 +182,6 @@ impl System {
     /// Returns `None` for a client that has not connected.
     fn stop(&self) -> Option<Operation> {
         let system = self.0.established()?;
-        Some(Operation::until(Some(&system.clone()), async move { system.0.stop().await }))
+        Some(Operation::new(Some(&system.clone()), async move { system.0.try_stop().await }))
     }
 }

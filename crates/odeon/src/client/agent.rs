@@ -14,7 +14,7 @@ pub(super) enum AgentLocation {
 }
 
 impl AgentLocation {
-    pub(super) fn flushed(&self) -> Option<BoxFuture<'static, ()>> {
+    pub(super) fn flushed(&self) -> Option<BoxFuture<'static, bool>> {
         match self {
             Self::Socket(_) => None,
             #[cfg(feature = "remote")]

@@ -127,7 +127,7 @@ async fn reconnect(system: &Weak<SystemInner>, agent: &AgentLocation) -> Option<
             && !matches!(error, Error::Unreachable { .. })
         {
             tracing::error!(%error, "stopping the system, because it cannot reconnect");
-            system.upgrade()?.stop(None).await;
+            system.upgrade()?.stop_and_log(None).await;
             return None;
         }
         match async { greet(dialled?, hello(Role::Client)).await }.await {
@@ -159,14 +159,14 @@ impl Messaging for Rejoining {
         fn settle_after_backlog(&self, sender: Serial, name: &str, cause: &dyn Fn() -> MessageOrigin);
         fn pending_asks(&self) -> Vec<Arc<dyn AnySlot>>;
         fn figures(&self) -> Figures;
-        fn sent(&self) -> Option<BoxFuture<'static, ()>>;
+        fn sent(&self) -> Option<BoxFuture<'static, bool>>;
         fn dead_letter(&self, letter: DeadLetter) -> bool;
         fn publish(&self, table: &'static MessageTable, publication: &Frame) -> Result<(), Error>;
         fn subscribe(&self, topic: Arc<str>) -> BoxFuture<'static, Result<(), Refusal>>;
         fn unsubscribe(&self, topic: Arc<str>);
     }
 
-    fn flushed(&self) -> Option<BoxFuture<'static, ()>> {
+    fn flushed(&self) -> Option<BoxFuture<'static, bool>> {
         self.agent.flushed()
     }
 

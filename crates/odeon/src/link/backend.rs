@@ -95,16 +95,20 @@ impl Messaging for LinkBackend {
         Figures { flows: link.flows() as u64, counts: link.counts() }
     }
 
-    fn sent(&self) -> Option<BoxFuture<'static, ()>> {
+    fn sent(&self) -> Option<BoxFuture<'static, bool>> {
         if !self.0.has_thread.load(Ordering::Relaxed) {
             return None;
         }
         let mut state = self.0.watch();
-        // An error also means that the link is gone.
-        Some(Box::pin(async move { drop(state.wait_for(|state| matches!(state, LinkState::Lost(_))).await) }))
+        let outbox = self.0.outbox.clone();
+        Some(Box::pin(async move {
+            // An error also means that the link is gone.
+            drop(state.wait_for(|state| matches!(state, LinkState::Lost(_))).await);
+            outbox.queued() == 0 && outbox.take_unsent().is_empty()
+        }))
     }
 
-    fn flushed(&self) -> Option<BoxFuture<'static, ()>> {
+    fn flushed(&self) -> Option<BoxFuture<'static, bool>> {
         None
     }
 
@@ -451,6 +455,8 @@ mod tests {
         let mut sent = LinkBackend(link.clone()).sent().unwrap();
         assert!(std::future::poll_fn(|cx| Poll::Ready(sent.as_mut().poll(cx))).await.is_pending());
         link.mark_lost("closed");
-        sent.await;
+        assert!(sent.await);
+        link.say(&ToAgent::Stopped);
+        assert!(!LinkBackend(link).sent().unwrap().await, "a frame is still queued");
     }
 }

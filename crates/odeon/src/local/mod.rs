@@ -273,11 +273,11 @@ impl Messaging for LocalSystem {
         Figures::default()
     }
 
-    fn sent(&self) -> Option<BoxFuture<'static, ()>> {
+    fn sent(&self) -> Option<BoxFuture<'static, bool>> {
         None
     }
 
-    fn flushed(&self) -> Option<BoxFuture<'static, ()>> {
+    fn flushed(&self) -> Option<BoxFuture<'static, bool>> {
         None
     }
 

@@ -129,12 +129,12 @@ pub(crate) trait Messaging {
     /// Returns statistics about traffic with other processes.
     fn figures(&self) -> Figures;
 
-    /// Returns a future that completes when everything sent before [`Agent::closed`] has left the process, or `None` if there is
-    /// nothing to wait for.
-    fn sent(&self) -> Option<BoxFuture<'static, ()>>;
+    /// Returns a future that completes when the link has ended, with whether everything sent before [`Agent::closed`] has left the
+    /// process. Returns `None` if there is nothing to wait for.
+    fn sent(&self) -> Option<BoxFuture<'static, bool>>;
 
     /// Like [`Messaging::sent`], for the part of the way that leads over a network.
-    fn flushed(&self) -> Option<BoxFuture<'static, ()>>;
+    fn flushed(&self) -> Option<BoxFuture<'static, bool>>;
 
     /// Sets whether this process subscribes to dead letters from the whole cluster.
     ///

@@ -441,10 +441,10 @@ impl Worker {
                 system.inner.service.send_replace(ServicePhase::Retired);
                 drop(timeout(STOP_GRACE / 2, served).await);
             }
-            system.stop().await;
+            system.try_stop().await
         };
         tokio::select! {
-            () = stopped => result.and_then(|()| system.inner.unsaved.check_nothing_lost()),
+            stopped = stopped => result.and(stopped).and_then(|()| system.inner.unsaved.check_nothing_lost()),
             // A second interrupt exits immediately.
             _ = interrupt.recv() => std::process::exit(130),
         }
@@ -521,7 +521,7 @@ async fn stop(system: &System, link: &Arc<Link>, served: Option<JoinHandle<Resul
         inner.service.send_replace(ServicePhase::Retired);
         drop(timeout(grace, served).await);
     }
-    inner.stop(Some(killed_at)).await;
+    inner.stop_and_log(Some(killed_at)).await;
     // Wait until the link's thread has sent the last frame.
     let mut state = link.watch();
     let _ = timeout(STOP_GRACE, state.wait_for(|state| matches!(state, LinkState::Lost(_)))).await;

@@ -143,3 +143,37 @@ async fn a_client_stops_only_when_a_paused_agent_has_read_its_tells() {
     };
     timeout(LONG, all_have_arrived).await.unwrap();
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_client_fails_to_stop_if_its_link_ends_before_the_agent_has_its_tells() {
+    let agent = Agent::new();
+    let _worker = odeon::worker![Recorder].attach(agent.socket()).await.unwrap();
+    let (link, relayed) = Socket::memory();
+    let (mut from_client, mut to_client) = relayed.split().unwrap();
+    let (mut from_agent, mut to_agent) = agent.socket().split().unwrap();
+    let answers = tokio::spawn(async move { tokio::io::copy(&mut from_agent, &mut to_client).await });
+    let mut requests = Box::pin(async move { tokio::io::copy(&mut from_client, &mut to_agent).await });
+    let keys = Vec::from_iter((0..40).map(|key| format!("unread-{key}")));
+    let connected = async {
+        let client = System::connect_in(link).await.unwrap();
+        for key in &keys {
+            client.named::<Recorder>(key).ask(Seen).await.unwrap();
+        }
+        client
+    };
+    let client = tokio::select! {
+        client = connected => client,
+        ended = &mut requests => panic!("the link has ended: {ended:?}"),
+    };
+    for key in &keys {
+        for n in 0..200 {
+            client.named::<Recorder>(key).tell(Record { n }).await.unwrap();
+        }
+    }
+    let mut stopped = pin!(client.try_stop());
+    assert!(timeout(Duration::from_millis(500), &mut stopped).await.is_err(), "nothing reads the link");
+    answers.abort();
+    drop(requests);
+    let error = timeout(LONG, stopped).await.unwrap().unwrap_err();
+    assert!(error.may_have_run() && error.to_string().contains("up to 8000 messages"), "{error}");
+}

@@ -51,8 +51,8 @@ pub struct RemoteCluster {
     given: Arc<[String]>,
     learned: Arc<Mutex<Vec<String>>>,
     token: JoinToken,
-    /// Each connection's thread holds a receiver.
-    connections: watch::Sender<()>,
+    /// Whether the latest connection has timed out. Each connection's thread holds a receiver.
+    connections: watch::Sender<bool>,
 }
 
 /// A connection whose client was admitted.
@@ -91,7 +91,7 @@ impl RemoteCluster {
                 "{wrong:?} is not an address. Use HOST:PORT, as in 10.0.0.1:7400"
             )));
         }
-        Ok(Self { given, learned: Arc::default(), token, connections: watch::Sender::new(()) })
+        Ok(Self { given, learned: Arc::default(), token, connections: watch::Sender::new(false) })
     }
 
     /// Opens a link to the first host that admits the client.
@@ -124,15 +124,17 @@ impl RemoteCluster {
         let (ours, theirs) = Socket::memory();
         drop(connected.send(Ok(theirs)));
         let (send, receive) = stream;
-        relay(connection, send, receive, ours).await;
+        let has_timed_out = relay(connection, send, receive, ours).await == Some(quinn::ConnectionError::TimedOut);
+        self.connections.send_replace(has_timed_out);
         drop(open);
         endpoint.wait_idle().await;
     }
 
-    /// Waits until the links have closed and their last frames have reached the agent. Unlike a Unix socket, a QUIC stream loses its
-    /// buffered bytes when the process exits.
-    pub async fn flushed(self) {
+    /// Waits until the links have closed, and returns `false` if the agent fell silent before that. Unlike a Unix socket, a QUIC stream
+    /// loses its buffered bytes when the process exits.
+    pub async fn flushed(self) -> bool {
         self.connections.closed().await;
+        !*self.connections.borrow()
     }
 
     async fn dial_any(&self) -> Result<Dialled, RemoteError> {

@@ -21,7 +21,7 @@ pub use server::{AdmitClient, AdmittedClient};
 
 use crate::{join::StoredSecret, socket::Socket};
 use odeon_protocol::directory::TokenId;
-use quinn::{Connection, RecvStream, SendStream};
+use quinn::{Connection, ConnectionError, RecvStream, SendStream};
 use serde::{Deserialize, Serialize};
 use std::{io, time::Duration};
 use tokio::{
@@ -72,9 +72,14 @@ fn binding(connection: &Connection) -> io::Result<[u8; 32]> {
     exported.map(|()| binding).map_err(|_| io::Error::other("cannot export keying material from the TLS session"))
 }
 
-/// Copies the bytes in both directions until either side closes the link.
-async fn relay(connection: Connection, mut send: SendStream, mut receive: RecvStream, socket: Socket) {
-    let Ok((mut reader, mut writer)) = socket.split() else { return };
+/// Copies the bytes in both directions until either side closes the link. Returns the cause if the connection has ended first.
+async fn relay(
+    connection: Connection,
+    mut send: SendStream,
+    mut receive: RecvStream,
+    socket: Socket,
+) -> Option<ConnectionError> {
+    let (mut reader, mut writer) = socket.split().ok()?;
     // Both ends of the link notice a failure by themselves, so the errors are not reported here.
     let outgoing = async move {
         if copy(&mut reader, &mut send).await.is_ok() && send.finish().is_ok() {
@@ -90,5 +95,7 @@ async fn relay(connection: Connection, mut send: SendStream, mut receive: RecvSt
         () = &mut outgoing => drop(timeout(LAST_FRAMES, incoming).await),
         () = &mut incoming => drop(timeout(LAST_FRAMES, outgoing).await),
     }
+    let cause = connection.close_reason();
     connection.close(0_u32.into(), b"done");
+    cause
 }

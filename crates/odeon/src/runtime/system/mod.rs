@@ -293,12 +293,29 @@ impl System {
     ///
     /// After 9 seconds, the actors skip their remaining messages, which are returned. After 10 seconds they are killed. When an actor
     /// calls this method, it returns without waiting, because the calling actor is stopped too.
+    ///
+    /// # Panics
+    ///
+    /// Panics where [`System::try_stop`] fails, so that a program that has lost messages does not exit with success.
     pub async fn stop(&self) {
+        if let Err(error) = self.try_stop().await {
+            panic!("{error}");
+        }
+    }
+
+    /// Stops the system like [`System::stop`], and returns whether its last messages have reached the agent.
+    ///
+    /// # Errors
+    ///
+    /// Returns `Error::Unreachable` if messages are queued, and the agent exits or does not read them within 10 seconds. The system has
+    /// stopped all the same.
+    pub async fn try_stop(&self) -> Result {
         let inner = self.inner.clone();
         if current::serial(&inner).is_none() {
             return inner.stop(None).await;
         }
-        drop(self.inner.tokio.spawn(boxed(async move { inner.stop(None).await })));
+        drop(self.inner.tokio.spawn(boxed(async move { inner.stop_and_log(None).await })));
+        Ok(())
     }
 
     /// Spawns a future on this system's I/O threads. It runs until it completes or the system has stopped.

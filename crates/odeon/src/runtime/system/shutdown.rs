@@ -3,6 +3,7 @@
 use super::SystemInner;
 use crate::{
     clock,
+    error::{Error, Result},
     runtime::{
         binding,
         core::{AnyCell, cell, handoff::HANDS_OFF, reply::ReplyRoute},
@@ -41,8 +42,9 @@ const WORKER_WAVES: [Wave; 5] = [
 impl SystemInner {
     /// Stops the ordinary actors, then the actors that stop last, and then the threads.
     ///
-    /// `killed_at` is the time of [`clock::fine`] at which the agent kills the process, if it does.
-    pub(crate) async fn stop(self: &Arc<Self>, killed_at: Option<u64>) {
+    /// `killed_at` is the time of [`clock::fine`] at which the agent kills the process, if it does. It fails if messages have not reached
+    /// the agent.
+    pub(crate) async fn stop(self: &Arc<Self>, killed_at: Option<u64>) -> Result {
         self.await_held_messages().await;
         self.mark_stopping();
         self.backend().close().await;
@@ -55,28 +57,46 @@ impl SystemInner {
         if let Some(sealed) = self.backend().seal() {
             within(STOP_GRACE / 10, sealed, &self.tokio).await;
         }
+        let outstanding = self.backend().figures().counts.outstanding;
         self.end_threads();
-        self.await_last_frames().await;
+        let has_sent_all = self.await_last_frames().await;
         self.end_rest();
+        if has_sent_all || outstanding == 0 {
+            return Ok(());
+        }
+        let text = format!(
+            "up to {outstanding} messages of this process are lost, because the agent has stopped reading them. Check that the agent \
+             runs, and send them again"
+        );
+        Err(Error::Unreachable { text, may_have_run: true })
     }
 
-    /// Waits until the queued frames have left the process, because the program may end right after its system.
+    /// Does the same as [`Self::stop`] for a caller that has nobody to return an error to.
+    pub(crate) async fn stop_and_log(self: &Arc<Self>, killed_at: Option<u64>) {
+        if let Err(error) = self.stop(killed_at).await {
+            tracing::error!(%error, "failed to send the last messages");
+        }
+    }
+
+    /// Returns whether the queued frames have left the process. It waits for that, because the program may end right after its system.
     ///
     /// It counts intervals instead of reading a clock, so that a pause of the process does not use up the time.
-    async fn await_last_frames(&self) {
-        let mut has_left = pin!(async {
-            for stage in [self.backend().sent(), self.backend().flushed()].into_iter().flatten() {
-                stage.await;
-            }
-        });
-        for _ in 0..STOP_GRACE.as_millis() / POLL_INTERVAL.as_millis() {
-            if within(POLL_INTERVAL, &mut has_left, &self.tokio).await {
-                return;
+    async fn await_last_frames(&self) -> bool {
+        let mut has_sent_all = true;
+        {
+            let mut ended = pin!(async {
+                for stage in [self.backend().sent(), self.backend().flushed()].into_iter().flatten() {
+                    has_sent_all &= stage.await;
+                }
+            });
+            let mut intervals = 0..STOP_GRACE.as_millis() / POLL_INTERVAL.as_millis();
+            while !within(POLL_INTERVAL, &mut ended, &self.tokio).await {
+                if intervals.next().is_none() {
+                    return false;
+                }
             }
         }
-        tracing::warn!(
-            "the last messages of this process are lost, because the agent has not read them in {STOP_GRACE:?}"
-        );
+        has_sent_all
     }
 
     /// Lets durable actors send the messages that they hold, while their receivers still take messages (SN-5).
