@@ -1,6 +1,7 @@
 //! The interface through which the rest of the agent uses the convention (cluster).
 
 use crate::{
+    OpenCall, ReplyTo,
     Backup,
     doctor::report::DoctorFacts,
     error::{BootEnd, CallError, ProposeError},
@@ -349,8 +350,8 @@ impl ConventionHandle {
         self.directory(|directory| Some(directory.member(node).filter(accepts)?.boot))
     }
 
-    /// Like [`Self::call`], but cheaper for batches of saves and for placements of global names, which then use the data link. `boot` is
-    /// the result of [`Self::link_peer`].
+    /// Like [`Self::call`], but cheaper for placements of global names, which then use the data link. `boot` is the result
+    /// of [`Self::link_peer`].
     pub async fn call_over_link(
         &self,
         node: NodeId,
@@ -362,6 +363,11 @@ impl ConventionHandle {
             Some(boot) => self.shared.peers.call_over_link(node, boot, request, within).await,
             None => self.call(node, request, within).await,
         }
+    }
+
+    /// Sends a request over the data link, without a task or a timeout. Returns `None` if it has to use [`Self::call`] instead.
+    pub fn send_over_link(&self, node: NodeId, boot: Boot, request: &PeerRequest, then: ReplyTo) -> Option<OpenCall> {
+        self.shared.peers.links.call(node, boot, request, then)
     }
 
     /// Queues a data frame for another agent, on the lane of its flow. If the link is down, frames wait for 10 s before they are taken

@@ -81,11 +81,11 @@ pub use odeon_sys::clock::now;
 #[doc(hidden)]
 pub use odeon_sys::medium::SimulatedDisk;
 pub use orders::{CALL_WAIT, ONE_MOVE, SUSPECT_WAIT};
-pub use peers::link_calls::are_small_saves;
+pub use peers::link_calls::{OpenCall, ReplyTo, are_small_saves};
 pub use peers::service::RemoteClient;
 pub use peers::{
     links::{LinkStatus, Unsent},
-    service::{Answering, PeerService},
+    service::{Answering, PeerService, spawn_answer},
 };
 pub use raft::copies::{Changed, NameSet};
 pub use shared::lease::Lease;

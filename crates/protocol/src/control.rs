@@ -408,11 +408,11 @@ pub enum FromAgent {
         /// The state, if there is one.
         result: Result<Option<StateBytes>, Refusal>,
     },
-    /// The answer to [`ToAgent::SaveState`].
+    /// The answer to one or more of [`ToAgent::SaveState`].
     StateSaved {
-        /// Copied from the request.
-        request: u64,
-        /// Whether the state was persisted.
+        /// Copied from the requests.
+        requests: Vec<u64>,
+        /// Whether the states were persisted.
         result: Result<(), Refusal>,
     },
     /// The answer to [`ToAgent::FindShape`].

@@ -45,6 +45,21 @@ impl<'de> Deserialize<'de> for StateBytes {
     }
 }
 
+/// Reads a text with one allocation. serde's own code for `Arc<str>` makes two.
+fn shared_text<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Arc<str>, D::Error> {
+    struct Shared;
+    impl Visitor<'_> for Shared {
+        type Value = Arc<str>;
+        fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+            f.write_str("a string")
+        }
+        fn visit_str<E>(self, text: &str) -> Result<Arc<str>, E> {
+            Ok(text.into())
+        }
+    }
+    deserializer.deserialize_str(Shared)
+}
+
 /// Bytes as hexadecimal text, for JSON.
 #[must_use]
 pub fn hex(bytes: &[u8]) -> String {
@@ -70,10 +85,12 @@ pub struct SaveId {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StateSave {
     /// The whole global name.
+    #[serde(deserialize_with = "shared_text")]
     pub name: Arc<str>,
     /// The id of this save.
     pub id: SaveId,
     /// The actor's type.
+    #[serde(deserialize_with = "shared_text")]
     pub type_name: Arc<str>,
     /// Seconds since 1970 at which it was written.
     pub at: u64,

@@ -17,7 +17,7 @@ use odeon_cluster::{
 };
 use odeon_convention::ConventionHandle;
 use odeon_protocol::{
-    Boot, NodeId,
+    NodeId,
     peer::{PeerReply, PeerRequest},
 };
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
@@ -57,18 +57,17 @@ impl StateBackend {
         }
     }
 
-    /// Sends a batch to one of those parties. The boot is set if the party accepts requests over the data link.
+    /// Sends a batch to one of those parties. It uses the control connection for a replica.
     pub(crate) async fn ask(
         &self,
         party: NodeId,
-        boot: Option<Boot>,
         number: u64,
         requests: Vec<StateRequest>,
     ) -> Result<StateAnswers, StoreError> {
         match self {
             Self::Replicas(convention) => {
                 match convention
-                    .call_over_link(party, boot, PeerRequest::States { number, requests }, REPLICA_TIMEOUT)
+                    .call(party, PeerRequest::States { number, requests }, REPLICA_TIMEOUT)
                     .await
                 {
                     Ok(PeerReply::States(answers)) => Ok(answers),

@@ -13,9 +13,11 @@
 //! - **CL-5.** Small saves go at once only to the fastest quorum. See [`pace`].
 //! - **CL-6.** While the unfinished loads hold [`STATES_LOADING_BYTES`], only those loads are sent. The others wait for them.
 
+mod answers;
 mod pace;
 
 use super::{SaveId, StateAnswers, StateBytes, StateCopies, StateReply, StateRequest, StateSave, is_agreed};
+use answers::Answers;
 use odeon_protocol::{
     NodeId, Reason, Time,
     control::Refusal,
@@ -125,8 +127,9 @@ pub enum StateOutcome {
 /// One agent's client of the state replicas. See the module documentation.
 #[derive(Debug)]
 pub struct StateClient<R> {
-    requests: BTreeMap<u64, ClientRequest<R>>,
-    ways: BTreeMap<NodeId, CopyWay>,
+    requests: BTreeMap<u64, Box<ClientRequest<R>>>,
+    /// The replicas of both sets, each once.
+    ways: Vec<CopyWay>,
     /// The number of the replica set to which the requests were sent.
     number: u64,
     next: u64,
@@ -146,14 +149,15 @@ pub struct StateClient<R> {
 #[derive(Debug)]
 struct ClientRequest<R> {
     request: StateRequest,
-    answered: BTreeMap<NodeId, bool>,
+    answered: Answers,
     /// For a load or a read, the latest save that any replica has returned.
-    latest: Option<StateSave>,
+    latest: Option<Box<StateSave>>,
     /// The size of that save, until the caller has its reply.
     loaded_bytes: usize,
     /// The caller's handle, or `None` once a quorum has replied.
     reply: Option<R>,
-    outcome: StateOutcome,
+    /// The state that a load has found, while it is written back.
+    loaded: Option<Option<StateBytes>>,
     since: Time,
     why: Option<String>,
 }
@@ -161,6 +165,7 @@ struct ClientRequest<R> {
 /// The queues of requests for one replica.
 #[derive(Debug, Default)]
 struct CopyWay {
+    node: NodeId,
     saves: VecDeque<u64>,
     large_saves: VecDeque<u64>,
     loads: VecDeque<u64>,
@@ -189,7 +194,7 @@ impl<R> Default for StateClient<R> {
     fn default() -> Self {
         Self {
             requests: BTreeMap::new(),
-            ways: BTreeMap::new(),
+            ways: Vec::new(),
             number: 0,
             next: 0,
             bytes: 0,
@@ -200,6 +205,10 @@ impl<R> Default for StateClient<R> {
             due: None,
         }
     }
+}
+
+fn position_of(ways: &[CopyWay], node: NodeId) -> Option<usize> {
+    ways.iter().position(|way| way.node == node)
 }
 
 const fn bytes_of(request: &StateRequest) -> usize {
@@ -272,13 +281,14 @@ impl<R> ClientTurn<'_, R> {
         client.requests.retain(|_, asked| asked.reply.is_some());
         client.bytes = client.requests.values().map(|asked| bytes_of(&asked.request)).sum();
         for asked in client.requests.values_mut() {
-            asked.answered.clear();
+            asked.answered = Answers::default();
             asked.latest = None;
         }
         // Every replica compares itself with the others under a new number, so it needs no count of missed saves.
-        client.ways = copies.now.iter().chain(&copies.next).map(|node| (*node, CopyWay::default())).collect();
+        let nodes = copies.now.iter().chain(copies.next.iter().filter(|node| !copies.now.contains(node)));
+        client.ways = nodes.map(|node| CopyWay { node: *node, ..CopyWay::default() }).collect();
         for (id, asked) in &client.requests {
-            client.ways.values_mut().for_each(|way| way.queue_of(&asked.request).push_back(*id));
+            client.ways.iter_mut().for_each(|way| way.queue_of(&asked.request).push_back(*id));
         }
     }
 
@@ -293,21 +303,22 @@ impl<R> ClientTurn<'_, R> {
         self.client.next += 1;
         let asked = ClientRequest {
             request,
-            answered: BTreeMap::new(),
+            answered: Answers::default(),
             latest: None,
             loaded_bytes: 0,
             reply: Some(reply),
-            outcome: StateOutcome::Saved,
+            loaded: None,
             since: self.now,
             why: None,
         };
         let id = self.client.next;
-        self.client.ways.values_mut().for_each(|way| way.queue_of(&asked.request).push_back(id));
-        self.client.requests.insert(id, asked);
+        self.client.ways.iter_mut().for_each(|way| way.queue_of(&asked.request).push_back(id));
+        self.client.requests.insert(id, Box::new(asked));
     }
 
     fn answered(&mut self, copy: NodeId, turn: u64, answer: Result<StateAnswers, String>) {
-        let Some(way) = self.client.ways.get_mut(&copy) else { return };
+        let Some(position) = position_of(&self.client.ways, copy) else { return };
+        let way = &mut self.client.ways[position];
         let Some((_, asked)) = way.under_way.take_if(|(under_way, _)| *under_way == turn) else { return };
         let is_failure = |reply: &StateReply| matches!(reply, StateReply::Failed(_));
         let counts =
@@ -315,14 +326,14 @@ impl<R> ClientTurn<'_, R> {
         way.latency.answered(counts, self.now);
         let (is_whole, replies) = match answer {
             Ok(StateAnswers::Replies { is_whole, replies }) => (is_whole, replies),
-            Ok(_) => return self.rest(copy, asked, MOVING),
+            Ok(_) => return self.rest(position, asked, MOVING),
             Err(why) => {
                 for id in &asked {
                     if let Some(asked) = self.client.requests.get_mut(id) {
                         asked.why = Some(why.clone());
                     }
                 }
-                return self.rest(copy, asked, RETRY_DELAY);
+                return self.rest(position, asked, RETRY_DELAY);
             }
         };
         let has_progressed = !replies.iter().all(is_failure);
@@ -338,12 +349,12 @@ impl<R> ClientTurn<'_, R> {
             match (reply, &asked.request) {
                 (StateReply::Saved, StateRequest::Save(_)) => {}
                 (StateReply::Loaded(save), StateRequest::Load { .. } | StateRequest::Read { .. }) => {
-                    let id_of = |save: &Option<StateSave>| save.as_ref().map(|save| save.id);
-                    if asked.reply.is_some() && id_of(&save) > id_of(&asked.latest) {
+                    let latest = asked.latest.as_ref().map(|save| save.id);
+                    if asked.reply.is_some() && save.as_ref().map(|save| save.id) > latest {
                         self.client.loaded_bytes -= asked.loaded_bytes;
                         asked.loaded_bytes = save.as_ref().map_or(0, StateSave::bytes);
                         self.client.loaded_bytes += asked.loaded_bytes;
-                        asked.latest = save;
+                        asked.latest = save.map(Box::new);
                     }
                 }
                 (StateReply::Fenced { by }, _) => {
@@ -358,34 +369,39 @@ impl<R> ClientTurn<'_, R> {
                 // This is a late reply to a load that has already become its write-back.
                 _ => continue,
             }
-            asked.answered.insert(copy, is_whole);
-            self.look(id);
+            asked.answered.add(position, is_whole);
+            let ways = &self.client.ways;
+            let has_quorum = asked.reply.is_some()
+                && is_agreed(self.copies, |node| asked.answered.of(position_of(ways, node)?));
+            let has_all = asked.answered.count() == ways.len();
+            let is_answered = if has_quorum { self.advance(id) } else { asked.reply.is_none() };
+            if is_answered && has_all {
+                self.remove(id);
+            }
         }
         if !failed.is_empty() {
             // A replica refuses the loads that do not fit into one reply.
-            self.rest(copy, failed, if has_progressed { Duration::ZERO } else { RETRY_DELAY });
+            self.rest(position, failed, if has_progressed { Duration::ZERO } else { RETRY_DELAY });
         }
     }
 
     /// Puts requests back at the front of a replica's queues, and pauses sending to that replica for `span`.
-    fn rest(&mut self, copy: NodeId, asked: Vec<u64>, span: Duration) {
-        if let Some(way) = self.client.ways.get_mut(&copy) {
-            way.rests_until = self.now + span;
-            for id in asked.into_iter().rev() {
-                if let Some(asked) = self.client.requests.get(&id) {
-                    way.queue_of(&asked.request).push_front(id);
-                }
+    fn rest(&mut self, position: usize, asked: Vec<u64>, span: Duration) {
+        let way = &mut self.client.ways[position];
+        way.rests_until = self.now + span;
+        for id in asked.into_iter().rev() {
+            if let Some(asked) = self.client.requests.get(&id) {
+                way.queue_of(&asked.request).push_front(id);
             }
         }
     }
 
     fn repeat_uncounted(&mut self) {
-        for (copy, way) in self.client.ways.iter_mut().filter(|(_, way)| way.repeat_at <= self.now) {
+        for (position, way) in self.client.ways.iter_mut().enumerate().filter(|(_, way)| way.repeat_at <= self.now) {
             way.repeat_at = self.now + RETRY_DELAY;
             for id in mem::take(&mut way.uncounted) {
-                let is_waiting =
-                    |asked: &&ClientRequest<R>| asked.reply.is_some() && asked.answered.get(copy) == Some(&false);
-                if let Some(asked) = self.client.requests.get(&id).filter(is_waiting) {
+                let Some(asked) = self.client.requests.get(&id) else { continue };
+                if asked.reply.is_some() && asked.answered.of(position) == Some(false) {
                     way.queue_of(&asked.request).push_back(id);
                 }
             }
@@ -402,7 +418,7 @@ impl<R> ClientTurn<'_, R> {
         self.reply(asked.reply, Err(Refusal { reason: Reason::Fenced, text }));
     }
 
-    fn remove(&mut self, id: u64) -> Option<ClientRequest<R>> {
+    fn remove(&mut self, id: u64) -> Option<Box<ClientRequest<R>>> {
         let asked = self.client.requests.remove(&id)?;
         self.client.bytes -= bytes_of(&asked.request);
         self.client.loaded_bytes -= asked.loaded_bytes;
@@ -413,38 +429,35 @@ impl<R> ClientTurn<'_, R> {
         self.actions.extend(reply.map(|reply| ClientAction::Reply { reply, outcome }));
     }
 
-    /// Advances a request if a quorum of the replicas has replied.
-    fn look(&mut self, id: u64) {
-        let Some(asked) = self.client.requests.get_mut(&id) else { return };
-        if asked.reply.is_some() && is_agreed(self.copies, &asked.answered) {
-            self.client.progressed = Some(self.now);
-            if planted::is(Fault::LoadWithoutWriteBack) && matches!(asked.request, StateRequest::Load { .. }) {
-                asked.outcome = StateOutcome::Loaded(asked.latest.take().and_then(|save| save.state));
-            } else if let StateRequest::Load { name, epoch } = &asked.request {
+    /// Advances a request for which a quorum has replied. Returns whether its caller has been answered.
+    fn advance(&mut self, id: u64) -> bool {
+        let Some(asked) = self.client.requests.get_mut(&id) else { return false };
+        self.client.progressed = Some(self.now);
+        let latest = asked.latest.take().map(|save| *save);
+        let outcome = match &asked.request {
+            StateRequest::Load { .. } if planted::is(Fault::LoadWithoutWriteBack) => {
+                StateOutcome::Loaded(latest.and_then(|save| save.state))
+            }
+            StateRequest::Load { name, epoch } => {
                 // Save the state again under this instance's epoch, so that no later instance can load a different one.
                 let id_now = SaveId { epoch: *epoch, number: 0 };
                 let nothing = || StateSave { name: name.clone(), id: id_now, type_name: "".into(), at: 0, state: None };
-                let save = StateSave { id: id_now, ..asked.latest.take().unwrap_or_else(nothing) };
+                let save = StateSave { id: id_now, ..latest.unwrap_or_else(nothing) };
                 let before = bytes_of(&asked.request);
-                asked.outcome = StateOutcome::Loaded(save.state.clone());
+                asked.loaded = Some(save.state.clone());
                 asked.request = StateRequest::Save(save);
-                asked.answered.clear();
+                asked.answered = Answers::default();
                 self.client.bytes += bytes_of(&asked.request) - before;
-                self.client.ways.values_mut().for_each(|way| way.queue_of(&asked.request).push_back(id));
-                return;
+                self.client.ways.iter_mut().for_each(|way| way.queue_of(&asked.request).push_back(id));
+                return false;
             }
-            if let StateRequest::Read { .. } = &asked.request {
-                asked.outcome = StateOutcome::Read(asked.latest.take());
-            }
-            self.client.loaded_bytes -= mem::take(&mut asked.loaded_bytes);
-            let reply = asked.reply.take();
-            let outcome = mem::replace(&mut asked.outcome, StateOutcome::Saved);
-            self.reply(reply, Ok(outcome));
-        }
-        let is_told = |asked: &ClientRequest<R>| self.client.ways.keys().all(|copy| asked.answered.contains_key(copy));
-        if self.client.requests.get(&id).is_some_and(|asked| asked.reply.is_none() && is_told(asked)) {
-            self.remove(id);
-        }
+            StateRequest::Read { .. } => StateOutcome::Read(latest),
+            _ => asked.loaded.take().map_or(StateOutcome::Saved, StateOutcome::Loaded),
+        };
+        self.client.loaded_bytes -= mem::take(&mut asked.loaded_bytes);
+        let reply = asked.reply.take();
+        self.reply(reply, Ok(outcome));
+        true
     }
 
     fn give_up_late(&mut self) {
@@ -461,11 +474,11 @@ impl<R> ClientTurn<'_, R> {
         for id in late {
             let Some(asked) = self.remove(id) else { continue };
             if asked.reply.is_none() && matches!(asked.request, StateRequest::Save(_)) {
-                let ways = self.client.ways.iter_mut();
-                ways.filter(|(copy, _)| !asked.answered.contains_key(copy)).for_each(|(_, way)| way.missed += 1);
+                let ways = self.client.ways.iter_mut().enumerate();
+                ways.filter(|(position, _)| asked.answered.of(*position).is_none()).for_each(|(_, way)| way.missed += 1);
             }
             let hosts = self.copies.now.len().max(self.copies.next.len());
-            let incomplete = asked.answered.values().filter(|is_complete| !**is_complete).count();
+            let incomplete = asked.answered.incomplete();
             let why = asked.why.map(|why| format!(": {why}")).unwrap_or_default();
             let text = match hosts {
                 0 => match &self.client.refused {
@@ -491,38 +504,36 @@ impl<R> ClientTurn<'_, R> {
             self.actions.push(ClientAction::Want);
         }
         client.due = None;
-        let copies = self.copies;
-        let all = || copies.now.iter().chain(copies.next.iter().filter(|copy| !copies.now.contains(copy)));
-        for copy in all() {
-            if self.held_until(*copy).is_none() {
-                self.send_batch(*copy);
+        for position in 0..client.ways.len() {
+            if self.held_until(position).is_none() {
+                self.send_batch(position);
             }
         }
-        self.client.due = all().filter_map(|copy| self.held_until(*copy)).min();
+        self.client.due = (0..self.client.ways.len()).filter_map(|position| self.held_until(position)).min();
     }
 
     /// Returns until when the waiting saves are held back from a replica, if they are (CL-5).
-    fn held_until(&self, copy: NodeId) -> Option<Time> {
+    fn held_until(&self, position: usize) -> Option<Time> {
         let StateClient { ways, requests, bytes, .. } = &*self.client;
         let way = ways
-            .get(&copy)
+            .get(position)
             .filter(|way| way.under_way.is_none() && way.large_saves.is_empty() && way.loads.is_empty())?;
         let oldest = requests.get(way.saves.front()?)?;
         // A batch that outgrows a small frame could not use the data link.
         if !self.copies.next.is_empty() || *bytes >= LARGE_FRAME_BYTES / 2 {
             return None;
         }
-        let spare_until = pace::spare_until(copy, ways.iter().map(|(node, way)| (*node, way.latency)), self.now)?;
+        let spare_until = pace::spare_until(way.latency, ways.iter().map(|way| way.latency), self.now)?;
         Some(spare_until.min(oldest.since + SPARE_DELAY)).filter(|until| self.now < *until)
     }
 
-    fn send_batch(&mut self, copy: NodeId) {
+    fn send_batch(&mut self, position: usize) {
         let client = &mut *self.client;
         let now = self.now;
         let is_free = |way: &&mut CopyWay| way.under_way.is_none() && way.rests_until <= now;
-        let Some(way) = client.ways.get_mut(&copy).filter(is_free) else { return };
-        let mut asked = Vec::new();
-        let mut requests = Vec::new();
+        let Some(way) = client.ways.get_mut(position).filter(is_free) else { return };
+        let mut asked = Vec::with_capacity(way.saves.len().min(STATE_REQUESTS_MAX));
+        let mut requests = Vec::with_capacity(asked.capacity());
         let mut bytes = 0;
         let mut paused = VecDeque::new();
         if client.loaded_bytes >= STATES_LOADING_BYTES {
@@ -540,7 +551,7 @@ impl<R> ClientTurn<'_, R> {
                 && bytes < most_bytes
                 && let Some(id) = queue.pop_front()
             {
-                let Some(ClientRequest { request, .. }) = client.requests.get(&id) else { continue };
+                let Some(request) = client.requests.get(&id).map(|asked| &asked.request) else { continue };
                 // A load that has become its write-back is in another queue too.
                 if has_saves || !matches!(request, StateRequest::Save(_)) {
                     bytes += bytes_of(request);
@@ -556,7 +567,7 @@ impl<R> ClientTurn<'_, R> {
         client.next += 1;
         way.under_way = Some((client.next, asked));
         way.latency.sent(now);
-        self.actions.push(ClientAction::Ask { copy, turn: client.next, number: client.number, requests });
+        self.actions.push(ClientAction::Ask { copy: way.node, turn: client.next, number: client.number, requests });
     }
 }
 

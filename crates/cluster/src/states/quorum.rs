@@ -5,7 +5,6 @@ use odeon_protocol::{
     planted::{self, Fault},
     state::StateCopies,
 };
-use std::collections::BTreeMap;
 
 /// Returns the smallest number that is more than half of `count`.
 #[must_use]
@@ -21,16 +20,16 @@ pub const fn sources_needed(count: usize) -> usize {
     count + 1 - majority(count)
 }
 
-/// Returns whether the replicas that answered are a quorum. `answered` says of each one whether it is complete.
+/// Returns whether the replicas that answered are a quorum. `answer_of` says of each such replica whether it is complete.
 ///
 /// There is no quorum before the first set is complete, because a move could then finish without reading what that set had accepted.
 #[must_use]
-pub fn is_agreed(copies: &StateCopies, answered: &BTreeMap<NodeId, bool>) -> bool {
+pub fn is_agreed(copies: &StateCopies, answer_of: impl Fn(NodeId) -> Option<bool>) -> bool {
     if planted::is(Fault::SavedByOne) {
-        return !answered.is_empty();
+        return copies.now.iter().chain(&copies.next).any(|node| answer_of(*node).is_some());
     }
-    let complete = copies.now.iter().filter(|node| answered.get(node) == Some(&true)).count();
-    let new = copies.next.iter().filter(|node| answered.contains_key(node)).count();
+    let complete = copies.now.iter().filter(|node| answer_of(**node) == Some(true)).count();
+    let new = copies.next.iter().filter(|node| answer_of(**node).is_some()).count();
     complete >= majority(copies.now.len()) && (copies.next.is_empty() || new >= majority(copies.next.len()))
 }
 
@@ -40,7 +39,7 @@ mod tests {
     use crate::testing::{copies, node};
 
     fn agreed(copies: &StateCopies, answered: &[(u64, bool)]) -> bool {
-        is_agreed(copies, &answered.iter().map(|(host, is_complete)| (node(*host), *is_complete)).collect())
+        is_agreed(copies, |of| answered.iter().find(|(host, _)| node(*host) == of).map(|(_, is_complete)| *is_complete))
     }
 
     #[test]

@@ -1,11 +1,11 @@
 //! Requests that travel as frames over the data link: batches of saves, and placements of global names.
 //!
-//! A request on a control connection costs a QUIC stream, three tasks and several thread switches. A frame stays on the router's thread
-//! and shares its packet with other frames. This type only keeps the books, and [`super::links`] moves the frames.
+//! A request on a control connection costs a QUIC stream, three tasks and several thread switches. A frame needs no task, and shares its
+//! packet with other frames. This type only keeps the books, and [`super::links`] moves the frames.
 //!
 //! - **LC-1.** A reply completes a request only if it comes from the host that was asked and names this incarnation. Request numbers
 //!   start again with each incarnation, so an old reply could otherwise acknowledge a new save.
-//! - **LC-2.** Only requests that are safe to repeat use the link, because they are repeated on the control connection if it breaks.
+//! - **LC-2.** Only requests that are safe to repeat use the link, because they are repeated if it breaks.
 //! - **LC-3.** At most [`LINK_CALLS_MAX`] requests are in flight to each peer, and at most that many are served for each peer.
 
 use bytes::Bytes;
@@ -19,9 +19,9 @@ use odeon_protocol::{
     state::StateRequest,
 };
 use parking_lot::Mutex;
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
+use std::{collections::BTreeMap, fmt, mem, sync::Arc, time::Duration};
 use tokio::{
-    sync::{OwnedSemaphorePermit, Semaphore, oneshot},
+    sync::{OwnedSemaphorePermit, Semaphore},
     time::Instant,
 };
 
@@ -32,7 +32,7 @@ const AVOID_AFTER_TIMEOUT: Duration = Duration::from_secs(10);
 #[derive(Debug)]
 pub(crate) struct LinkCalls {
     me: Direct,
-    state: Mutex<CallsState>,
+    state: Arc<Mutex<CallsState>>,
 }
 
 #[derive(Debug, Default)]
@@ -41,11 +41,19 @@ struct CallsState {
     peers: BTreeMap<NodeId, PeerCalls>,
 }
 
-#[derive(Debug)]
+/// Takes the reply to a request, or `None` if the link has broken. It runs on the router's thread and must not block.
+pub type ReplyTo = Box<dyn FnOnce(Option<PeerReply>) + Send>;
+
 struct PeerCalls {
-    waiting: BTreeMap<u64, oneshot::Sender<PeerReply>>,
+    waiting: BTreeMap<u64, ReplyTo>,
     serving: Arc<Semaphore>,
     avoided_until: Option<Instant>,
+}
+
+impl fmt::Debug for PeerCalls {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("PeerCalls").field("waiting", &self.waiting.len()).finish_non_exhaustive()
+    }
 }
 
 impl Default for PeerCalls {
@@ -55,13 +63,13 @@ impl Default for PeerCalls {
 }
 
 /// A request that is waiting for its reply. Dropping it frees its place.
-pub(crate) struct OpenCall<'a> {
-    calls: &'a LinkCalls,
+#[derive(Debug)]
+pub struct OpenCall {
+    calls: Arc<Mutex<CallsState>>,
     node: NodeId,
     number: u64,
     /// Whether the peer replies promptly. A placement waits for the actor to start, so its timeout does not imply a slow link.
     is_prompt: bool,
-    reply: oneshot::Receiver<PeerReply>,
 }
 
 /// A peer's request.
@@ -101,13 +109,12 @@ pub fn are_small_saves(requests: &[StateRequest]) -> bool {
 
 impl LinkCalls {
     pub(crate) fn new(node: NodeId, boot: Boot) -> Self {
-        Self { me: Direct { node, boot, ..Direct::NONE }, state: Mutex::default() }
+        Self { me: Direct { node, boot, ..Direct::NONE }, state: Arc::default() }
     }
 
     /// Registers a request and returns its frame, or `None` if it has to use the control connection.
-    pub(crate) fn begin(&self, node: NodeId, request: &PeerRequest) -> Option<(OpenCall<'_>, Bytes)> {
+    pub(crate) fn begin(&self, node: NodeId, request: &PeerRequest, then: ReplyTo) -> Option<(OpenCall, Bytes)> {
         let body = may_use_link(request).then(|| encode(request))?;
-        let (sender, reply) = oneshot::channel();
         let number = {
             let CallsState { last_number, peers } = &mut *self.state.lock();
             let peer = peers.entry(node).or_default();
@@ -116,11 +123,11 @@ impl LinkCalls {
                 return None;
             }
             *last_number += 1;
-            peer.waiting.insert(*last_number, sender);
+            peer.waiting.insert(*last_number, then);
             *last_number
         };
         let is_prompt = matches!(request, PeerRequest::States { .. });
-        let call = OpenCall { calls: self, node, number, is_prompt, reply };
+        let call = OpenCall { calls: self.state.clone(), node, number, is_prompt };
         let header = Header { flags: flags::OPENS, from: self.me, correlation: number, ..call_header() };
         let frame = Frame::new(header, &[], &body).into_bytes();
         (frame.len() <= LARGE_FRAME_BYTES).then_some((call, frame))
@@ -136,8 +143,8 @@ impl LinkCalls {
         }
         if to == self.me {
             let waiting = self.state.lock().peers.get_mut(&from)?.waiting.remove(&correlation)?;
-            // If the reply cannot be decoded, the caller repeats the request on the control connection.
-            drop(waiting.send(decode_known(frame.body_slice()).ok()?));
+            // If the reply cannot be decoded, the caller repeats the request.
+            waiting(decode_known(frame.body_slice()).ok());
         }
         None
     }
@@ -154,14 +161,14 @@ impl LinkCalls {
 
     /// Ends the wait of all requests to a peer, because its link is broken.
     pub(crate) fn abandon(&self, node: NodeId) {
-        if let Some(peer) = self.state.lock().peers.get_mut(&node) {
-            peer.waiting.clear();
-        }
+        let waiting = self.state.lock().peers.get_mut(&node).map(|peer| mem::take(&mut peer.waiting));
+        waiting.into_iter().flatten().for_each(|(_, then)| then(None));
     }
 
     /// Like [`Self::abandon`], for a peer whose incarnation is dead.
     pub(crate) fn forget(&self, node: NodeId) {
-        self.state.lock().peers.remove(&node);
+        let peer = self.state.lock().peers.remove(&node);
+        peer.into_iter().flat_map(|peer| peer.waiting).for_each(|(_, then)| then(None));
     }
 }
 
@@ -170,23 +177,18 @@ fn call_header() -> Header {
     Header { class: Class::Urgent, ..Header::new(Kind::Control) }
 }
 
-impl OpenCall<'_> {
-    /// Waits for the reply. Returns `None` if the link has broken.
-    pub(crate) async fn reply(&mut self) -> Option<PeerReply> {
-        (&mut self.reply).await.ok()
-    }
-
+impl OpenCall {
     /// Records that the reply did not arrive in time.
-    pub(crate) fn timed_out(self) {
-        if let Some(peer) = self.calls.state.lock().peers.get_mut(&self.node).filter(|_| self.is_prompt) {
+    pub fn timed_out(self) {
+        if let Some(peer) = self.calls.lock().peers.get_mut(&self.node).filter(|_| self.is_prompt) {
             peer.avoided_until = Some(Instant::now() + AVOID_AFTER_TIMEOUT);
         }
     }
 }
 
-impl Drop for OpenCall<'_> {
+impl Drop for OpenCall {
     fn drop(&mut self) {
-        if let Some(peer) = self.calls.state.lock().peers.get_mut(&self.node) {
+        if let Some(peer) = self.calls.lock().peers.get_mut(&self.node) {
             peer.waiting.remove(&self.number);
         }
     }

@@ -11,7 +11,7 @@
 
 use crate::peers::{
     connections::PeerConnections,
-    link_calls::{self, IncomingCall, LinkCalls, OpenCall},
+    link_calls::{self, IncomingCall, LinkCalls, OpenCall, ReplyTo},
     service::PeerService,
 };
 use bytes::{Bytes, BytesMut};
@@ -117,10 +117,10 @@ impl PeerLinks {
 
     /// Sends a request to this incarnation of a peer. Returns `None` if the request or the link is not suitable now. A missing link is
     /// opened for later requests.
-    pub(super) fn call(&self, node: NodeId, boot: Boot, request: &PeerRequest) -> Option<OpenCall<'_>> {
+    pub(crate) fn call(&self, node: NodeId, boot: Boot, request: &PeerRequest, then: ReplyTo) -> Option<OpenCall> {
         let is_ready = |lanes: &Lanes| lanes.is_connected() && lanes.queued() < CALLS_BACKLOG_BYTES;
         let lanes = self.lanes(node).filter(|lanes| lanes.boot() == boot && is_ready(lanes))?;
-        let (call, frame) = self.calls.begin(node, request)?;
+        let (call, frame) = self.calls.begin(node, request, then)?;
         lanes.send(order_of(&frame), frame).ok()?;
         // If the link broke before the call was registered, nothing else would end its wait.
         if !self.links.lock().get(&node).is_some_and(|link| link.lanes.boot() == boot && link.lanes.is_connected()) {
@@ -334,16 +334,19 @@ impl PeerLinks {
     }
 
     fn serve(&self, service: &dyn PeerService, from: NodeId, IncomingCall { request, reply_to }: IncomingCall) {
-        let answer = request.map(|(request, place)| (service.call(from, request), place));
         let peers = self.peers.clone();
-        tokio::spawn(boxed(async move {
-            let reply = match answer {
-                Ok((answer, _place)) => answer.await,
-                Err(refusal) => PeerReply::Refused(refusal),
-            };
-            // If the lane is full, the caller times out.
-            drop(peers.upgrade().map(|peers| peers.links.send(from, reply_to.frame(&reply))));
-        }));
+        // If the lane is full, the caller times out.
+        let send = move |reply| drop(peers.upgrade().map(|peers| peers.links.send(from, reply_to.frame(&reply))));
+        match request {
+            Ok((request, place)) => {
+                let then = move |reply| {
+                    drop(place);
+                    send(reply);
+                };
+                service.call_then(from, request, Box::new(then));
+            }
+            Err(refusal) => send(PeerReply::Refused(refusal)),
+        }
     }
 
     /// Maintains the links until the agent stops. It redials, returns undeliverable frames, and drops the links to dead incarnations.

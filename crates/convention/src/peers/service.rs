@@ -8,11 +8,17 @@ use odeon_protocol::{
     control::Refusal,
     peer::{PeerReply, PeerRequest},
 };
+use odeon_sys::task::boxed;
 use odeon_transport::{frame_io::FrameGate, quic::Undelivered, socket::Socket};
 use std::{future::Future, net::SocketAddr, pin::Pin};
 
 /// The future that a [`PeerService`] returns for a request.
 pub type Answering<T> = Pin<Box<dyn Future<Output = T> + Send>>;
+
+/// Passes a reply to `then`, in a new task.
+pub fn spawn_answer(answer: Answering<PeerReply>, then: Box<dyn FnOnce(PeerReply) + Send>) {
+    tokio::spawn(boxed(async move { then(answer.await) }));
+}
 
 /// The callbacks that the rest of the agent implements for the convention (cluster).
 ///
@@ -21,6 +27,11 @@ pub type Answering<T> = Pin<Box<dyn Future<Output = T> + Send>>;
 pub trait PeerService: Send + Sync + 'static {
     /// Handles a request from another agent. `Propose`, `ReadName`, `Renew` and `Facts` are never passed to this method.
     fn call(&self, from: NodeId, request: PeerRequest) -> Answering<PeerReply>;
+
+    /// Does the same as [`Self::call`] for a request on the data link. `then` may be called on any thread.
+    fn call_then(&self, from: NodeId, request: PeerRequest, then: Box<dyn FnOnce(PeerReply) + Send>) {
+        spawn_answer(self.call(from, request), then);
+    }
 
     /// Receives data frames from another agent. Within each lane they are in the order in which they were sent.
     fn frames(&self, from: NodeId, frames: Vec<BytesMut>);

@@ -7,7 +7,7 @@ use crate::{
 };
 use bytes::BytesMut;
 use odeon_cluster::names::NameEvent;
-use odeon_convention::{Answering, PeerService, RemoteClient};
+use odeon_convention::{Answering, PeerService, RemoteClient, spawn_answer};
 use odeon_protocol::{
     Boot, Direct, NodeId, Reason, WorkerId,
     control::{FromAgent, Refusal, Spec},
@@ -37,6 +37,15 @@ impl PeerService for AgentPeerService {
         let (reply, answer) = oneshot::channel();
         self.controller.events.push(ControllerEvent::Peer { from, request, reply });
         Box::pin(async move { answer.await.unwrap_or_else(|_| PeerReply::Refused(stopping())) })
+    }
+
+    fn call_then(&self, from: NodeId, request: PeerRequest, then: Box<dyn FnOnce(PeerReply) + Send>) {
+        match request {
+            PeerRequest::States { number, requests } => {
+                self.states.answer(number, requests, Box::new(|answers| then(PeerReply::States(answers))));
+            }
+            request => spawn_answer(self.call(from, request), then),
+        }
     }
 
     fn frames(&self, from: NodeId, frames: Vec<BytesMut>) {

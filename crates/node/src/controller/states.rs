@@ -120,7 +120,7 @@ impl<'a> StateRequests<'a> {
     pub(super) fn save(&self, process: WorkerId, request: u64, save: StateSave) {
         match self.records.check_holder(process, &save.name, save.id.epoch) {
             Ok(()) => self.parts.states.save_for_worker(WorkerSave { process, request, save }),
-            Err(why) => self.parts.router.control(process, &FromAgent::StateSaved { request, result: Err(why) }),
+            Err(why) => self.parts.router.control(process, &FromAgent::StateSaved { requests: vec![request], result: Err(why) }),
         }
     }
 

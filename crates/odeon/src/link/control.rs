@@ -22,6 +22,7 @@ use crate::{
 use odeon_protocol::{
     Address, Direct, ExitCause, Reason, Serial,
     control::{self, ActorInfo, FromAgent, Placed, Refusal, Restart, Signal, ToAgent, WireCodec},
+    fast_hash::FastHash,
     frame::Frame,
     limits::{ACTORS_LISTED_MAX, MOVABLE_LISTED_MAX},
     planted::{self, Fault},
@@ -47,7 +48,7 @@ pub(super) struct ControlRequests {
     /// The waiting callers by request number. A request that creates a child also stores the parent's serial.
     open: Mutex<HashMap<u64, (Serial, oneshot::Sender<FromAgent>), RandomState>>,
     /// Saves that are in flight.
-    saves: Mutex<HashMap<u64, SaveReceipt, RandomState>>,
+    saves: Mutex<HashMap<u64, SaveReceipt, FastHash>>,
 }
 
 impl ControlRequests {
@@ -152,9 +153,11 @@ impl Link {
             | FromAgent::Uploaded { request, .. }
             | FromAgent::Admin { request, .. } => self.answered_request(request, message),
             FromAgent::StateLoaded { request, .. } => self.answered_request(request, message),
-            FromAgent::StateSaved { request, result } => {
-                let receipt = self.requests.saves.lock().remove(&request);
-                receipt.into_iter().for_each(|receipt| receipt.answer(result.clone()));
+            FromAgent::StateSaved { requests, result } => {
+                for request in requests {
+                    let receipt = self.requests.saves.lock().remove(&request);
+                    receipt.into_iter().for_each(|receipt| receipt.answer(result.clone()));
+                }
             }
             FromAgent::Shape { fingerprint, shape } => self.shape_found(fingerprint, shape.as_deref()),
             FromAgent::Start(start) => self.start(start, 0),

@@ -63,7 +63,7 @@ impl Agent {
         state.store.is_holding = false;
         for (process, request, _) in mem::take(&mut state.store.held) {
             let result = Err(Refusal { reason, text: "the test refuses this save".to_owned() });
-            state.say(process, &FromAgent::StateSaved { request, result });
+            state.say(process, &FromAgent::StateSaved { requests: vec![request], result });
         }
     }
 }
@@ -82,6 +82,6 @@ impl State {
 
     fn commit(&mut self, process: usize, request: u64, save: StateSave) {
         self.store.committed.insert(save.name, save.state.unwrap());
-        self.say(process, &FromAgent::StateSaved { request, result: Ok(()) });
+        self.say(process, &FromAgent::StateSaved { requests: vec![request], result: Ok(()) });
     }
 }

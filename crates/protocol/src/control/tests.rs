@@ -215,7 +215,7 @@ fn from_agent() -> Vec<FromAgent> {
         FromAgent::Host(Box::new(host())),
         FromAgent::HostGone { node: NodeId(9) },
         FromAgent::StateLoaded { request: 9, result: Ok(Some(vec![1, 2].into())) },
-        FromAgent::StateSaved { request: 10, result: Err(refusal()) },
+        FromAgent::StateSaved { requests: vec![10], result: Err(refusal()) },
     ]
 }
 

@@ -1,7 +1,7 @@
 //! The changes of one commit.
 
 use super::{
-    EngineError, Outcome, Snapshot,
+    EngineError, Outcome, Snapshot, Totals,
     layers::save_of,
     record::{Body, Entry, Head},
 };
@@ -29,7 +29,8 @@ impl Frame {
     }
 
     pub(super) fn encode(&self) -> Outcome<Vec<u8>> {
-        Ok(postcard::to_stdvec(self)?)
+        const USUAL_ENTRY_BYTES: usize = 256;
+        Ok(postcard::to_extend(self, Vec::with_capacity(self.entries.len() * USUAL_ENTRY_BYTES))?)
     }
 
     pub(super) fn decode(bytes: &[u8]) -> Outcome<Self> {
@@ -40,6 +41,7 @@ impl Frame {
 /// Changes that are not committed yet. Reads see them.
 pub(crate) struct Batch<'a> {
     committed: &'a Snapshot,
+    totals: &'a Totals,
     /// Every name that was read or written, so that each one is looked up once.
     names: Vec<(Arc<str>, Touched)>,
     positions: HashMap<Arc<str>, usize, RandomState>,
@@ -59,8 +61,14 @@ impl Touched {
 }
 
 impl<'a> Batch<'a> {
-    pub(super) fn new(committed: &'a Snapshot, unix_now: u64) -> Self {
-        Self { committed, names: Vec::new(), positions: HashMap::default(), mark: None, unix_now }
+    pub(super) fn new(committed: &'a Snapshot, totals: &'a Totals, unix_now: u64) -> Self {
+        Self { committed, totals, names: Vec::new(), positions: HashMap::default(), mark: None, unix_now }
+    }
+
+    /// Makes room for this many more names.
+    pub(crate) fn reserve(&mut self, names: usize) {
+        self.names.reserve(names);
+        self.positions.reserve(names);
     }
 
     /// Returns the frame, and the head that each of its entries replaces.
@@ -93,8 +101,11 @@ impl<'a> Batch<'a> {
 
     /// Stores a save with the time that it already has. [`StateTable::save`] gives a tombstone the current time instead.
     pub(crate) fn copy(&mut self, save: &StateSave) -> Outcome {
+        // All records of a type share one copy of its name.
+        let type_name = self.totals.by_type.get_key_value(&save.type_name).map_or(&save.type_name, |(known, _)| known);
         let touched = self.touch(&save.name)?;
-        touched.change = Some(Entry::of_save(save, touched.head().map_or(0, |head| head.promised)));
+        let promised = touched.head().map_or(0, |head| head.promised);
+        touched.change = Some(Entry::of_save(save, type_name.clone(), promised));
         Ok(())
     }
 

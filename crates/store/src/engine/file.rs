@@ -154,7 +154,8 @@ fn build_heads(transaction: &WriteTransaction) -> Outcome {
     let mut states = transaction.open_table(STATES)?;
     for row in states.iter()? {
         let (name, stored) = row?;
-        let entry = Entry::of_save(&migrate::read_save(name.value(), stored.value())?, 0);
+        let save = migrate::read_save(name.value(), stored.value())?;
+        let entry = Entry::of_save(&save, save.type_name.clone(), 0);
         heads.insert(name.value(), entry.head.unwrap_or_default().encode(name.value())?.as_slice())?;
     }
     for row in transaction.open_table(migrate::PROMISES)?.iter()? {

@@ -30,6 +30,8 @@ pub(crate) struct Snapshot {
     active: Arc<Layer>,
     /// The frames that a checkpoint is writing.
     frozen: Option<Arc<Layer>>,
+    /// The frames that the last checkpoint has written. The file has the same records, but most saves find their name here first.
+    settled: Option<Arc<Layer>>,
     /// The due times of the states in `active` and in `frozen`.
     pub(super) due: [Arc<BTreeSet<DueEntry>>; 2],
     base: Option<Arc<FileContents>>,
@@ -42,6 +44,7 @@ impl Snapshot {
         Self {
             active: Arc::default(),
             frozen: None,
+            settled: None,
             due: Default::default(),
             base: Some(Arc::new(base)),
             clones: Arc::default(),
@@ -75,18 +78,28 @@ impl Snapshot {
         }
     }
 
-    /// Drops the frozen layer, which the file now contains.
+    /// Records that the file now contains the frozen layer.
     pub(super) fn thaw(&mut self, base: FileContents) {
-        self.frozen = None;
+        self.settled = self.frozen.take();
         self.due[1] = Arc::default();
         self.base = Some(Arc::new(base));
+    }
+
+    pub(super) const fn has_settled(&self) -> bool {
+        self.settled.is_some()
+    }
+
+    /// Frees the memory of the records that the file has too.
+    pub(super) fn drop_settled(&mut self) {
+        self.settled = None;
     }
 
     pub(super) fn apply(&mut self, entries: impl IntoIterator<Item = (Arc<str>, Entry)>) {
         let active = Arc::make_mut(&mut self.active);
         for (name, Entry { head, large }) in entries {
             let entry = active.entry(&name);
-            let due_before = entry.due().flatten();
+            // The old state is rarely in the processor's cache, so it is read only if it may be in the index.
+            let due_before = if self.due[0].is_empty() { None } else { entry.due().flatten() };
             let keeps_state = head.as_ref().is_some_and(Head::is_large);
             *entry = Entry { large: large.or_else(|| entry.large.take().filter(|_| keeps_state)), head };
             let due = entry.due().flatten();
@@ -114,13 +127,14 @@ impl Snapshot {
     }
 
     pub(super) fn entries(&self, name: &str) -> impl Iterator<Item = &Entry> {
-        self.active.get(name).into_iter().chain(self.frozen.as_ref().and_then(|frozen| frozen.get(name)))
+        [Some(&self.active), self.frozen.as_ref()].into_iter().filter_map(move |layer| layer?.get(name))
     }
 
     pub(super) fn head(&self, name: &str) -> Outcome<Option<Head>> {
-        match self.entries(name).next() {
+        let get = |layer: &'_ Option<Arc<Layer>>| layer.as_ref()?.get(name).map(|entry| entry.head.clone());
+        match self.active.get(name) {
             Some(entry) => Ok(entry.head.clone()),
-            None => self.base()?.head(name),
+            None => get(&self.frozen).or_else(|| get(&self.settled)).map_or_else(|| self.base()?.head(name), Ok),
         }
     }
 

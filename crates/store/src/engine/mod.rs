@@ -49,10 +49,12 @@ use odeon_sys::{
 use std::{mem, path::Path, sync::Arc};
 
 const LOG_PREFIX: &str = "states";
-/// A checkpoint begins when the log has this size.
+/// A checkpoint begins when the [weight](Engine::log_weight) of the log has reached this.
 const CHECKPOINT_BYTES: u64 = 8 << 20;
-/// If the log reaches this size during a checkpoint, commits wait for the checkpoint. The saves of both files are also in memory.
+/// If it reaches this during a checkpoint, commits wait for the checkpoint.
 const LOG_BYTES_MAX: u64 = 16 << 20;
+/// The size of the log's file may be this many times its weight.
+const PADDING_FACTOR: u64 = 3;
 /// The file is compacted if the states have shrunk to half their peak, and by at least this much.
 const COMPACT_GAIN_BYTES: u64 = 1 << 20;
 /// Compaction blocks commits, so a busy replica does it only below this size.
@@ -67,6 +69,8 @@ pub(crate) struct Engine {
     file: Option<Arc<StateFile>>,
     layers: Snapshot,
     log: WriteAheadLog,
+    /// The size of the frames in the log's active file, without their padding.
+    logged_bytes: u64,
     checkpoints: Checkpoints,
     meta: FileMeta,
     totals: Totals,
@@ -106,7 +110,7 @@ impl Engine {
         // A healthy file can be several times the size of its states.
         let peak_bytes = totals.stored_bytes().max(medium.size().unwrap_or(0) / 4);
         let checkpoints = Checkpoints::new(medium);
-        Ok(Self { medium: medium.clone(), file: Some(file), layers, log, checkpoints, meta, totals, peak_bytes, loss })
+        Ok(Self { medium: medium.clone(), file: Some(file), layers, log, logged_bytes: 0, checkpoints, meta, totals, peak_bytes, loss })
     }
 
     pub(crate) const fn mark(&self) -> ReplicaMark {
@@ -134,7 +138,12 @@ impl Engine {
 
     /// Returns whether the log takes more saves without a checkpoint.
     pub(crate) fn log_has_room(&self) -> bool {
-        self.log.active_bytes() < LOG_BYTES_MAX
+        self.log_weight() < LOG_BYTES_MAX
+    }
+
+    /// Measures the active file of the log. Its saves are also in memory, but a small frame is mostly padding, which only takes disk space.
+    fn log_weight(&self) -> u64 {
+        self.logged_bytes.max(self.log.active_bytes() / PADDING_FACTOR)
     }
 
     /// Returns the committed states. A clone keeps its contents while the engine changes.
@@ -144,7 +153,7 @@ impl Engine {
 
     /// Commits the changes that `change` makes to a batch, with at most one fsync. On an error nothing has changed.
     pub(crate) fn commit<T>(&mut self, change: impl FnOnce(&mut Batch<'_>) -> Outcome<T>) -> Outcome<T> {
-        let mut batch = Batch::new(&self.layers, unix_now());
+        let mut batch = Batch::new(&self.layers, &self.totals, unix_now());
         let outcome = change(&mut batch)?;
         let (frame, replaced) = batch.finish();
         if frame.is_empty() {
@@ -152,7 +161,9 @@ impl Engine {
         }
         let space = if frame.only_deletes() { Space::Reserve } else { Space::Ordinary };
         self.make_room()?;
-        self.log.append(&frame.encode()?, space)?;
+        let payload = frame.encode()?;
+        self.log.append(&payload, space)?;
+        self.logged_bytes += payload.len() as u64;
         self.checkpoints.note_commit(space == Space::Reserve);
         self.meta.mark = frame.mark.unwrap_or(self.meta.mark);
         for ((name, entry), before) in frame.entries.iter().zip(replaced) {
@@ -191,12 +202,15 @@ impl Engine {
 
     /// Returns whether [`Self::maintain`] has work to do now or later.
     pub(crate) fn needs_maintenance(&self) -> bool {
-        self.log.active_bytes() > 0 || self.layers.frozen().is_some() || self.is_wasteful()
+        self.log.active_bytes() > 0 || self.layers.frozen().is_some() || self.layers.has_settled() || self.is_wasteful()
     }
 
     /// Finishes, retries or begins a checkpoint, and compacts the file. Call it between commits, and regularly while idle.
     pub(crate) fn maintain(&mut self, is_idle: bool) -> Outcome {
         self.finish_checkpoint()?;
+        if is_idle {
+            self.layers.drop_settled();
+        }
         if self.checkpoints.is_running() {
             return Ok(());
         }
@@ -217,7 +231,7 @@ impl Engine {
             let _loan = self.borrow_space();
             return self.compact();
         }
-        let is_due = self.log.active_bytes() >= CHECKPOINT_BYTES || is_idle || self.log.is_out_of_space();
+        let is_due = self.log_weight() >= CHECKPOINT_BYTES || is_idle || self.log.is_out_of_space();
         if is_due && self.log.active_bytes() > 0 {
             self.rotate();
         }
@@ -232,6 +246,7 @@ impl Engine {
 
     fn rotate(&mut self) {
         if let Some(sequence) = self.log.rotate() {
+            self.logged_bytes = 0;
             self.layers.freeze();
             self.begin_checkpoint(Some(FileMeta { sequence, ..self.meta }));
         }

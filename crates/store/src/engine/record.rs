@@ -46,14 +46,14 @@ pub(super) struct Entry {
 }
 
 impl Entry {
-    pub(super) fn of_save(save: &StateSave, promised: u64) -> Self {
-        let large = save.state.clone().filter(|state| state.0.len() > INLINE_BYTES_MAX && !is_placeholder(&state.0));
+    pub(super) fn of_save(save: &StateSave, type_name: Arc<str>, promised: u64) -> Self {
+        let large = save.state.as_ref().filter(|state| state.0.len() > INLINE_BYTES_MAX && !is_placeholder(&state.0)).cloned();
         let body = match (&save.state, &large) {
             (None, _) => Body::Deleted,
             (Some(state), None) => Body::Inline(state.clone()),
             (_, Some(state)) => Body::Large { bytes: state.0.len() as u64, checksum: checksum(&save.name, &state.0) },
         };
-        Self { head: Some(Head { promised, id: save.id, at: save.at, type_name: save.type_name.clone(), body }), large }
+        Self { head: Some(Head { promised, id: save.id, at: save.at, type_name, body }), large }
     }
 
     /// Returns the due time of the state that the entry stores. The outer `None` means that it leaves the state as it is.

@@ -1,20 +1,16 @@
 //! Executes the decisions of [`StateClient`]: sends requests to the replicas, and replies to saves and loads.
 //!
 //! The client runs on the router's thread, where saves arrive and where batches leave, so that a small save wakes no other thread until it
-//! reaches a disk. Large batches and requests to Postgres are encoded on the agent's main runtime, because they would delay frames.
-//! For the same reason the client receives a [`StoreView`], instead of locking the name directory for every batch.
+//! reaches a disk. It receives a [`StoreView`], instead of locking the name directory for every batch.
 
-use super::StateKeeper;
-use crate::{
-    StoreMetrics,
-    backend::{REPLICA_TIMEOUT, StateBackend},
-};
+use super::{StateKeeper, batches::{Batch, Batches}};
+use crate::StoreMetrics;
 use odeon_cluster::states::{
     ClientAction, ClientEvent, ReplicaRequest, StateClient, StateCopies, StateOutcome, StateRequest,
 };
-use odeon_convention::{CallError, ProposeError, are_small_saves};
+use odeon_convention::ProposeError;
 use odeon_protocol::{
-    Boot, NodeId, WorkerId,
+    Boot, NodeId, Time, WorkerId,
     control::{FromAgent, Refusal},
     directory::Command,
     erase::CollectTree,
@@ -22,8 +18,11 @@ use odeon_protocol::{
 };
 use odeon_router::{RouterHandle, WorkerSave};
 use odeon_sys::{clock::now, task::boxed};
-use std::{collections::BTreeMap, sync::Arc, time::Duration};
-use tokio::{runtime, time::timeout};
+use std::{collections::BTreeMap, pin::pin, sync::Arc, time::Duration};
+use tokio::{
+    runtime,
+    time::{Instant, sleep},
+};
 
 /// The interval at which deadlines are checked while requests are in flight.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
@@ -83,40 +82,90 @@ impl StoreView {
 
 /// See the module documentation.
 pub(super) struct ClientDriver {
-    pub(super) keeper: StateKeeper,
-    pub(super) router: RouterHandle,
-    pub(super) metrics: Arc<StoreMetrics>,
-    pub(super) main_runtime: runtime::Handle,
-    pub(super) view: StoreView,
+    keeper: StateKeeper,
+    router: RouterHandle,
+    metrics: Arc<StoreMetrics>,
+    main_runtime: runtime::Handle,
+    view: StoreView,
+    client: StateClient<Requester>,
+    batches: Batches,
+    /// The saves of each worker that were committed in this turn. One message reports them all.
+    committed: BTreeMap<WorkerId, Vec<u64>>,
 }
 
 impl ClientDriver {
-    /// Runs until it receives [`ClientMessage::Stop`].
-    pub(super) async fn run(mut self) {
-        let messages = self.keeper.asked.clone();
-        let mut client = StateClient::default();
-        loop {
-            let wait = client.due().map_or(POLL_INTERVAL, |due| due.since(now()).min(POLL_INTERVAL));
-            let batch = match client.is_busy() {
-                true => timeout(wait, messages.take()).await.unwrap_or_default(),
-                false => messages.take().await,
-            };
-            let mut events = Vec::with_capacity(batch.len());
-            for message in batch {
-                match message {
-                    ClientMessage::Event(event) => events.push(event),
-                    ClientMessage::Save(save) => events.extend(self.accept(save)),
-                    ClientMessage::View(view) => self.view = view,
-                    ClientMessage::Stop => return messages.close(),
-                }
-            }
-            let actions = client.handle(&self.view.quorum, now(), events);
-            self.metrics.states_waiting_seconds.set(client.oldest().map_or(0, |since| now().since(since).as_secs()));
-            actions.into_iter().for_each(|action| self.act(action));
+    /// Must be called on the agent's main runtime.
+    pub(super) fn new(keeper: StateKeeper, router: RouterHandle, metrics: Arc<StoreMetrics>, view: StoreView) -> Self {
+        Self {
+            batches: Batches::new(keeper.clone()),
+            keeper,
+            router,
+            metrics,
+            main_runtime: runtime::Handle::current(),
+            view,
+            client: StateClient::default(),
+            committed: BTreeMap::new(),
         }
     }
 
-    fn accept(&self, WorkerSave { process, request, save }: WorkerSave) -> Option<ClientEvent<Requester>> {
+    /// Runs until it receives [`ClientMessage::Stop`].
+    pub(super) async fn run(mut self) {
+        let messages = self.keeper.asked.clone();
+        let mut timer = pin!(sleep(Duration::ZERO));
+        // The timer is moved only to an earlier time, because most turns have a new deadline that is never reached.
+        let mut timer_at = None::<Time>;
+        loop {
+            let batch = tokio::select! {
+                biased;
+                () = &mut timer, if timer_at.is_some() => {
+                    timer_at = None;
+                    messages.take_now()
+                }
+                batch = messages.take() => batch,
+            };
+            let now = now();
+            if !self.turn(now, batch) {
+                return messages.close();
+            }
+            if timer_at.is_none() || !self.client.is_busy() {
+                self.metrics.states_waiting_seconds.set(self.client.oldest().map_or(0, |since| now.since(since).as_secs()));
+            }
+            let due = self.client.due().into_iter().fold(now + POLL_INTERVAL, Time::min);
+            if (self.client.is_busy() || self.batches.is_busy()) && timer_at.is_none_or(|at| due < at) {
+                timer.as_mut().reset(Instant::now() + due.since(now));
+                timer_at = Some(due);
+            }
+        }
+    }
+
+    /// Returns whether the client keeps running.
+    fn turn(&mut self, now: Time, messages: Vec<ClientMessage>) -> bool {
+        let mut events = Vec::with_capacity(messages.len());
+        for message in messages {
+            match message {
+                ClientMessage::Event(event) => {
+                    if let ClientEvent::Answered { copy, turn, .. } = event {
+                        self.batches.answered(copy, turn);
+                    }
+                    events.push(event);
+                }
+                ClientMessage::Save(save) => events.extend(self.accept(save)),
+                ClientMessage::View(view) => self.view = view,
+                ClientMessage::Stop => return false,
+            }
+        }
+        events.extend(self.batches.expire(now));
+        for action in self.client.handle(&self.view.quorum, now, events) {
+            self.act(now, action);
+        }
+        while let Some((process, requests)) = self.committed.pop_first() {
+            self.metrics.states_saved.add(requests.len() as u64);
+            self.router.control(process, &FromAgent::StateSaved { requests, result: Ok(()) });
+        }
+        true
+    }
+
+    fn accept(&mut self, WorkerSave { process, request, save }: WorkerSave) -> Option<ClientEvent<Requester>> {
         let reply = Requester::Worker { process, request };
         if let Some(why) = &self.view.refusal {
             self.reply(reply, Err(why.clone()));
@@ -125,22 +174,25 @@ impl ClientDriver {
         Some(ClientEvent::Ask { request: StateRequest::Save(save), reply })
     }
 
-    fn reply(&self, requester: Requester, outcome: Result<StateOutcome, Refusal>) {
-        match requester {
-            Requester::Agent(reply) => reply(outcome),
-            Requester::Worker { process, request } => {
-                let count = if outcome.is_ok() { &self.metrics.states_saved } else { &self.metrics.states_not_saved };
-                count.add(1);
-                self.router.control(process, &FromAgent::StateSaved { request, result: outcome.map(drop) });
+    fn reply(&mut self, requester: Requester, outcome: Result<StateOutcome, Refusal>) {
+        match (requester, outcome) {
+            (Requester::Agent(reply), outcome) => reply(outcome),
+            (Requester::Worker { process, request }, Ok(_)) => self.committed.entry(process).or_default().push(request),
+            (Requester::Worker { process, request }, Err(why)) => {
+                self.metrics.states_not_saved.add(1);
+                self.router.control(process, &FromAgent::StateSaved { requests: vec![request], result: Err(why) });
             }
         }
     }
 
-    fn act(&self, action: ClientAction<Requester>) {
+    fn act(&mut self, now: Time, action: ClientAction<Requester>) {
         let convention = &self.keeper.convention;
         match action {
             ClientAction::Reply { reply, outcome } => self.reply(reply, outcome),
-            ClientAction::Ask { copy, turn, number, requests } => self.send(copy, turn, number, requests),
+            ClientAction::Ask { copy, turn, number, requests } => {
+                let boot = self.view.link_peers.get(&copy).copied();
+                self.batches.send(now, Batch { copy, turn, number, requests }, boot);
+            }
             ClientAction::Missed { copy, count } => {
                 let convention = convention.clone();
                 let hint = PeerRequest::Replica(ReplicaRequest::Missed(count));
@@ -159,36 +211,5 @@ impl ClientDriver {
                 });
             }
         }
-    }
-
-    fn send(&self, copy: NodeId, turn: u64, number: u64, requests: Vec<StateRequest>) {
-        let backend = self.keeper.backend.clone();
-        let events = self.keeper.asked.clone();
-        let is_light = matches!(backend, StateBackend::Replicas(_)) && are_small_saves(&requests);
-        if is_light && copy == self.keeper.convention.me() {
-            return self.send_here(turn, number, requests);
-        }
-        let boot = self.view.link_peers.get(&copy).copied();
-        let exchange = boxed(async move {
-            let answer = backend.ask(copy, boot, number, requests).await.map_err(|error| error.to_string());
-            events.push(ClientMessage::Event(ClientEvent::Answered { copy, turn, answer }));
-        });
-        if is_light {
-            tokio::spawn(exchange);
-        } else {
-            self.main_runtime.spawn(exchange);
-        }
-    }
-
-    /// Passes a batch directly to this host's replica, instead of through the server for other hosts' requests.
-    fn send_here(&self, turn: u64, number: u64, requests: Vec<StateRequest>) {
-        let copy = self.keeper.convention.me();
-        let replica = self.keeper.replica.clone();
-        let events = self.keeper.asked.clone();
-        tokio::spawn(boxed(async move {
-            let late = |_| CallError::Unanswered { node: copy, why: "the request timed out".into() }.to_string();
-            let answer = timeout(REPLICA_TIMEOUT, replica.answer(number, requests)).await.map_err(late);
-            events.push(ClientMessage::Event(ClientEvent::Answered { copy, turn, answer }));
-        }));
     }
 }

@@ -2,6 +2,7 @@
 
 mod admin;
 mod archive;
+mod batches;
 mod client;
 mod cuts;
 mod handover;
@@ -22,7 +23,7 @@ use crate::{
     backend::StateBackend,
     leader, observe,
     postgres::PostgresStore,
-    replica::{self, Replica},
+    replica::{self, AnswersTo, Replica},
 };
 use client::{ClientDriver, ClientMessage, Requester, StateReplyTo, StoreView};
 use odeon_cluster::{
@@ -38,10 +39,7 @@ use odeon_protocol::{
 use odeon_router::{RouterHandle, WorkerSave};
 use odeon_sys::{queue::Queue, task::boxed};
 use std::{sync::Arc, time::Duration};
-use tokio::{
-    runtime,
-    time::{Instant, sleep, timeout},
-};
+use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 /// A host that has just started waits this long for the leader to give it a replica, if it expects one.
@@ -99,10 +97,8 @@ impl StateKeeper {
     fn start_client(&self, router: RouterHandle, metrics: Arc<StoreMetrics>) {
         let asked = self.asked.clone();
         let view = StoreView::of(self);
-        let main_runtime = runtime::Handle::current();
         router.pass_saves_to(Box::new(move |save| asked.push(ClientMessage::Save(save))));
-        let client =
-            ClientDriver { keeper: self.clone(), router: router.clone(), metrics, main_runtime, view: view.clone() };
+        let client = ClientDriver::new(self.clone(), router.clone(), metrics, view.clone());
         router.spawn(client.run());
         let keeper = self.clone();
         tokio::spawn(boxed(async move { _ = keeper.stopped.run_until_cancelled(view.follow(&keeper)).await }));
@@ -217,6 +213,11 @@ impl StateKeeper {
     /// Answers a request to this host's replica.
     pub async fn serve(&self, request: PeerRequest) -> PeerReply {
         self.replica.serve(request).await
+    }
+
+    /// Answers a batch for this host's replica, without a task. `then` is called on any thread.
+    pub fn answer(&self, number: u64, requests: Vec<StateRequest>, then: AnswersTo) {
+        self.replica.answer(number, requests, then);
     }
 
     /// Returns once [`Self::stop`] has been called.

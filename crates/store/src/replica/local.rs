@@ -195,6 +195,7 @@ impl LocalReplica {
             if !serves || asked.number != number {
                 return Ok(StateAnswers::Elsewhere { number });
             }
+            batch.reserve(asked.requests.len());
             let mut replies = Vec::with_capacity(asked.requests.len());
             let mut bytes = 0;
             for request in &asked.requests {

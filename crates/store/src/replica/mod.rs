@@ -38,7 +38,11 @@ use odeon_sys::{
 use parking_lot::Mutex;
 use pause::Pause;
 use std::{sync::Arc, time::Duration};
-use tokio::sync::{Notify, watch};
+use tokio::{
+    runtime,
+    sync::{Notify, oneshot, watch},
+};
+pub(crate) use writer::AnswersTo;
 use writer::Writer;
 
 /// A disk that takes longer than this for one piece of work is reported as faulty.
@@ -54,6 +58,7 @@ pub(super) struct Replica {
     /// Signals that saves were missed.
     missed: Notify,
     pause: Pause,
+    runtime: runtime::Handle,
 }
 
 impl Replica {
@@ -67,6 +72,7 @@ impl Replica {
             catch_up: Mutex::default(),
             missed: Notify::new(),
             pause: Pause::default(),
+            runtime: runtime::Handle::current(),
         });
         let running = replica.clone();
         tokio::spawn(boxed(
@@ -85,9 +91,14 @@ impl Replica {
     }
 
     /// Answers another agent, or this one.
-    pub(super) async fn serve(&self, request: PeerRequest) -> PeerReply {
+    pub(super) async fn serve(self: &Arc<Self>, request: PeerRequest) -> PeerReply {
         match request {
-            PeerRequest::States { number, requests } => PeerReply::States(self.answer(number, requests).await),
+            PeerRequest::States { number, requests } => {
+                let (reply, answers) = oneshot::channel();
+                self.answer(number, requests, Box::new(|answers| drop(reply.send(answers))));
+                let stopping = |_| Refusal::new(Reason::Unreachable, ReplicaError::Stopping.to_string());
+                answers.await.map_err(stopping).map_or_else(PeerReply::Refused, PeerReply::States)
+            }
             PeerRequest::StatePage { number, after, before, is_list } if self.is_member() => {
                 let page = self
                     .writer
@@ -104,13 +115,23 @@ impl Replica {
     }
 
     /// Answers a batch of saves and loads.
-    pub(super) async fn answer(&self, number: u64, requests: Vec<StateRequest>) -> StateAnswers {
+    pub(super) fn answer(self: &Arc<Self>, number: u64, requests: Vec<StateRequest>, then: AnswersTo) {
         if !self.is_member() {
-            return StateAnswers::Elsewhere { number: self.view.borrow().copies.number };
+            let number = self.view.borrow().copies.number;
+            return then(StateAnswers::Elsewhere { number });
         }
-        let answers = self.writer.answer(number, requests).await;
-        self.pause.wait().await;
-        answers
+        let replica = self.clone();
+        self.writer.answer(number, requests, Box::new(move |answers| replica.after_pause(move || then(answers))));
+    }
+
+    fn after_pause(self: Arc<Self>, then: impl FnOnce() + Send + 'static) {
+        if !self.pause.is_on() {
+            return then();
+        }
+        self.runtime.clone().spawn(boxed(async move {
+            self.pause.wait().await;
+            then();
+        }));
     }
 
     async fn serve_own(&self, request: ReplicaRequest) -> Result<ReplicaReply, ReplicaError> {

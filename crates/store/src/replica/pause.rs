@@ -39,6 +39,11 @@ impl Pause {
         ended.is_some_and(|(_, until)| Instant::now() < until)
     }
 
+    /// Returns whether acknowledgements may have to wait.
+    pub(super) fn is_on(&self) -> bool {
+        self.0.borrow().is_some_and(|(_, until)| Instant::now() < until)
+    }
+
     /// Returns when acknowledgements may be sent.
     pub(super) async fn wait(&self) {
         let Some((id, until)) = *self.0.borrow() else { return };

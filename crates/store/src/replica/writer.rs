@@ -9,7 +9,7 @@ use super::{
 use odeon_cluster::states::{StateAnswers, StateReply, StateRequest};
 use odeon_protocol::Time;
 use odeon_sys::{clock::now, medium::Medium, queue::Queue, task::boxed};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use std::{
     io, mem,
     sync::{Arc, mpsc},
@@ -27,8 +27,38 @@ const TICK: Duration = Duration::from_millis(250);
 /// A commit takes no further batch once it has this many bytes.
 const COMMIT_BYTES: usize = 8 << 20;
 
+/// Takes the answers to a batch. It is called once, on any thread, and must not block.
+pub(crate) type AnswersTo = Box<dyn FnOnce(StateAnswers) + Send>;
+
+/// The answers that a batch is owed. If it is dropped, its requests fail.
+struct Owed {
+    count: usize,
+    then: Option<AnswersTo>,
+}
+
+impl Owed {
+    fn answer(mut self, answers: StateAnswers) {
+        if let Some(then) = self.then.take() {
+            then(answers);
+        }
+    }
+
+    fn fail(&mut self, why: &ReplicaError) {
+        if let Some(then) = self.then.take() {
+            let replies = vec![StateReply::Failed(why.to_string()); self.count];
+            then(StateAnswers::Replies { is_whole: false, replies });
+        }
+    }
+}
+
+impl Drop for Owed {
+    fn drop(&mut self) {
+        self.fail(&ReplicaError::Stopping);
+    }
+}
+
 enum Work {
-    Answer(Requests, oneshot::Sender<StateAnswers>),
+    Answer(Requests, Owed),
     Run(Job),
     Close(oneshot::Sender<()>),
 }
@@ -82,12 +112,12 @@ impl Writer {
         self.shared.lock().busy_since.map(|since| now().since(since))
     }
 
-    pub(super) async fn answer(&self, number: u64, requests: Vec<StateRequest>) -> StateAnswers {
-        let count = requests.len();
-        let (reply, answers) = oneshot::channel();
-        let why = self.send(Work::Answer(Requests { number, requests }, reply)).err().unwrap_or(ReplicaError::Stopping);
-        let failed = || vec![StateReply::Failed(why.to_string()); count];
-        answers.await.unwrap_or_else(|_| StateAnswers::Replies { is_whole: false, replies: failed() })
+    pub(super) fn answer(&self, number: u64, requests: Vec<StateRequest>, then: AnswersTo) {
+        let mut owed = Owed { count: requests.len(), then: Some(then) };
+        match self.started() {
+            Ok(state) => state.send(Work::Answer(Requests { number, requests }, owed)),
+            Err(why) => owed.fail(&why),
+        }
     }
 
     pub(super) async fn run<T: Send + 'static>(
@@ -95,10 +125,10 @@ impl Writer {
         job: impl FnOnce(&mut LocalReplica) -> Result<T, ReplicaError> + Send + 'static,
     ) -> Result<T, ReplicaError> {
         let (reply, outcome) = oneshot::channel();
-        self.send(Work::Run(Box::new(move |local| {
+        self.started()?.send(Work::Run(Box::new(move |local| {
             let result = job(local);
             Box::new(move || drop(reply.send(result)))
-        })))?;
+        })));
         outcome.await.unwrap_or_else(|_| Err(ReplicaError::Stopping))
     }
 
@@ -111,7 +141,7 @@ impl Writer {
     }
 
     /// Starts the thread if it does not run yet. If that fails, the next call tries again.
-    fn send(&self, work: Work) -> Result<(), ReplicaError> {
+    fn started(&self) -> Result<MutexGuard<'_, WriterState>, ReplicaError> {
         let mut state = self.state.lock();
         if let WriterState::NotStarted(local) = &*state {
             let start = Worker::prepare(local.medium(), (self.new_thread)());
@@ -120,8 +150,7 @@ impl Writer {
                 drop(worker.send(Worker { local: *local, shared: self.shared.clone() }));
             }
         }
-        state.send(work);
-        Ok(())
+        Ok(state)
     }
 
     fn note_no_thread(&self, error: &io::Error) -> ReplicaError {
@@ -205,7 +234,7 @@ impl Worker {
         let mut batches = Vec::new();
         let mut replies = Vec::new();
         let mut bytes = 0;
-        self.publish(true);
+        self.shared.lock().busy_since = Some(now());
         for work in works {
             if bytes >= COMMIT_BYTES || !matches!(work, Work::Answer(..)) {
                 self.commit(&mem::take(&mut batches), mem::take(&mut replies));
@@ -235,11 +264,11 @@ impl Worker {
         true
     }
 
-    fn commit(&mut self, batches: &[Requests], replies: Vec<oneshot::Sender<StateAnswers>>) {
+    fn commit(&mut self, batches: &[Requests], replies: Vec<Owed>) {
         if !batches.is_empty() {
             let answers = self.local.answer(batches);
             self.publish(true);
-            replies.into_iter().zip(answers).for_each(|(reply, answers)| drop(reply.send(answers)));
+            replies.into_iter().zip(answers).for_each(|(reply, answers)| reply.answer(answers));
         }
     }
 

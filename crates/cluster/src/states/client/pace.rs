@@ -4,7 +4,7 @@
 //! - **PA-2.** A replica that has failed, or whose batch takes twice as long as the spare's usually do, becomes the spare.
 
 use crate::states::majority;
-use odeon_protocol::{NodeId, Time};
+use odeon_protocol::Time;
 use std::time::Duration;
 
 pub(super) const SPARE_DELAY: Duration = Duration::from_millis(20);
@@ -40,14 +40,14 @@ impl ReplicaLatency {
     }
 }
 
-/// If `copy` is a spare, returns when that could change because another replica is late (PA-2).
+/// If the replica with the latency `own` is a spare, returns when that could change because another replica is late (PA-2).
 pub(super) fn spare_until(
-    copy: NodeId,
-    all: impl Iterator<Item = (NodeId, ReplicaLatency)> + Clone,
+    own: ReplicaLatency,
+    all: impl Iterator<Item = ReplicaLatency> + Clone,
     now: Time,
 ) -> Option<Time> {
-    let own = all.clone().find(|(node, _)| *node == copy)?.1.expected(now);
-    let faster = all.clone().filter(|(_, other)| other.expected(now) < own);
-    let late_at = faster.clone().filter_map(|(_, other)| Some(other.sent_at? + 2 * own)).min();
+    let own = own.expected(now);
+    let faster = all.clone().filter(|other| other.expected(now) < own);
+    let late_at = faster.clone().filter_map(|other| Some(other.sent_at? + 2 * own)).min();
     (faster.count() >= majority(all.count())).then(|| late_at.unwrap_or(now + SPARE_DELAY))
 }

@@ -104,7 +104,7 @@ fn new_loads_pass_a_backlog_without_starving_it() {
 
 /// Returns the bytes of all states that the client holds.
 fn held_bytes(harness: &Harness) -> usize {
-    let found = harness.client.requests.values().filter_map(|asked| asked.latest.as_ref());
+    let found = harness.client.requests.values().filter_map(|asked| asked.latest.as_deref());
     harness.client.bytes + found.map(StateSave::bytes).sum::<usize>()
 }
 

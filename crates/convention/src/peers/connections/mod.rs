@@ -291,11 +291,12 @@ impl PeerConnections {
         request: PeerRequest,
         within: Duration,
     ) -> Result<PeerReply, CallError> {
-        let Some(mut call) = self.links.call(node, boot, &request) else {
+        let (sender, reply) = tokio::sync::oneshot::channel();
+        let Some(call) = self.links.call(node, boot, &request, Box::new(|reply| drop(sender.send(reply)))) else {
             return self.call(node, request, within).await;
         };
         let until = Instant::now() + within;
-        let reply = match timeout_at(until, call.reply()).await {
+        let reply = match timeout_at(until, reply).await.map(Result::unwrap_or_default) {
             Ok(Some(reply)) => ConventionReply::Peer(reply),
             // Do not dial, because the link has probably broken together with its host.
             Ok(None) => {

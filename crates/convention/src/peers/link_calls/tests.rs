@@ -1,6 +1,7 @@
 use super::*;
 use odeon_protocol::state::{SaveId, StateSave};
-use tokio::time::{advance, timeout};
+use std::sync::mpsc;
+use tokio::time::advance;
 
 const CALLER: NodeId = NodeId(1);
 const SERVER: NodeId = NodeId(2);
@@ -24,46 +25,55 @@ fn serve(server: &LinkCalls, frame: Bytes) -> Bytes {
     call.reply_to.frame(&PeerReply::Done)
 }
 
-async fn is_waiting(call: &mut OpenCall<'_>) -> bool {
-    timeout(Duration::ZERO, call.reply()).await.is_err()
+/// An open request, and the channel that receives its reply.
+struct Call(OpenCall, mpsc::Receiver<Option<PeerReply>>);
+
+fn begin(caller: &LinkCalls, node: NodeId, request: &PeerRequest) -> Option<(Call, Bytes)> {
+    let (sender, reply) = mpsc::channel();
+    let (call, frame) = caller.begin(node, request, Box::new(move |reply| sender.send(reply).unwrap()))?;
+    Some((Call(call, reply), frame))
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_reply_completes_only_its_own_request() {
+fn is_waiting(call: &Call) -> bool {
+    call.1.try_recv().is_err()
+}
+
+#[test]
+fn a_reply_completes_only_its_own_request() {
     let (caller, server) = pair();
-    let (mut first, _) = caller.begin(SERVER, &saves(1)).unwrap();
-    let (mut second, frame) = caller.begin(SERVER, &saves(1)).unwrap();
+    let (first, _) = begin(&caller, SERVER, &saves(1)).unwrap();
+    let (second, frame) = begin(&caller, SERVER, &saves(1)).unwrap();
     let reply = serve(&server, frame);
     assert!(is_call(&reply) && !is_request(&reply));
     caller.receive(NodeId(3), reply.clone());
-    assert!(is_waiting(&mut second).await, "another host sent the reply");
+    assert!(is_waiting(&second), "another host sent the reply");
     caller.receive(SERVER, reply);
-    assert!(matches!(second.reply().await, Some(PeerReply::Done)));
-    assert!(is_waiting(&mut first).await);
+    assert!(matches!(second.1.try_recv().unwrap(), Some(PeerReply::Done)));
+    assert!(is_waiting(&first));
 }
 
-#[tokio::test(start_paused = true)]
-async fn a_reply_to_an_earlier_incarnation_is_ignored() {
+#[test]
+fn a_reply_to_an_earlier_incarnation_is_ignored() {
     let (caller, server) = pair();
-    let late = serve(&server, caller.begin(SERVER, &saves(1)).unwrap().1);
+    let late = serve(&server, begin(&caller, SERVER, &saves(1)).unwrap().1);
     let restarted = LinkCalls::new(CALLER, Boot(8));
-    let (mut call, _) = restarted.begin(SERVER, &saves(1)).unwrap();
+    let (call, _) = begin(&restarted, SERVER, &saves(1)).unwrap();
     restarted.receive(SERVER, late);
-    assert!(is_waiting(&mut call).await);
+    assert!(is_waiting(&call));
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_broken_link_ends_the_wait_and_a_timeout_suspends_the_link() {
     let (caller, _) = pair();
     for end in [LinkCalls::abandon, LinkCalls::forget] {
-        let (mut call, _) = caller.begin(SERVER, &saves(1)).unwrap();
+        let (call, _) = begin(&caller, SERVER, &saves(1)).unwrap();
         end(&caller, SERVER);
-        assert!(call.reply().await.is_none());
+        assert!(call.1.try_recv().unwrap().is_none());
     }
-    caller.begin(SERVER, &saves(1)).unwrap().0.timed_out();
-    assert!(caller.begin(SERVER, &saves(1)).is_none() && caller.begin(NodeId(3), &saves(1)).is_some());
+    begin(&caller, SERVER, &saves(1)).unwrap().0.0.timed_out();
+    assert!(begin(&caller, SERVER, &saves(1)).is_none() && begin(&caller, NodeId(3), &saves(1)).is_some());
     advance(AVOID_AFTER_TIMEOUT).await;
-    assert!(caller.begin(SERVER, &saves(1)).is_some());
+    assert!(begin(&caller, SERVER, &saves(1)).is_some());
 }
 
 #[tokio::test]
@@ -71,7 +81,7 @@ async fn both_sides_refuse_large_and_unsuitable_requests() {
     let (caller, server) = pair();
     let load = PeerRequest::States { number: 1, requests: vec![StateRequest::Load { name: "a".into(), epoch: 1 }] };
     let requests = [load, PeerRequest::Actors, saves(LARGE_FRAME_BYTES)];
-    assert!(requests.iter().all(|request| caller.begin(SERVER, request).is_none()));
+    assert!(requests.iter().all(|request| begin(&caller, SERVER, request).is_none()));
     for body in requests.iter().map(encode).chain([vec![0xff; 9]]) {
         let frame = Frame::new(Header { flags: flags::OPENS, ..call_header() }, &[], &body).into_bytes();
         assert_eq!(server.receive(CALLER, frame).unwrap().request.unwrap_err().reason, Reason::Protocol);
@@ -82,12 +92,12 @@ async fn both_sides_refuse_large_and_unsuitable_requests() {
 #[tokio::test]
 async fn both_sides_limit_the_requests_in_flight() {
     let (caller, server) = pair();
-    let mut calls: Vec<_> = std::iter::from_fn(|| caller.begin(SERVER, &saves(1))).collect();
+    let mut calls: Vec<_> = std::iter::from_fn(|| begin(&caller, SERVER, &saves(1))).collect();
     assert_eq!(calls.len(), LINK_CALLS_MAX);
     let mut served: Vec<_> = calls.iter().map(|(_, frame)| server.receive(CALLER, frame.clone()).unwrap()).collect();
     assert!(served.iter().all(|call| call.request.is_ok()));
     calls.pop();
-    let (_, frame) = caller.begin(SERVER, &saves(1)).unwrap();
+    let (_, frame) = begin(&caller, SERVER, &saves(1)).unwrap();
     assert_eq!(server.receive(CALLER, frame.clone()).unwrap().request.unwrap_err().reason, Reason::Unreachable);
     served.pop();
     assert!(server.receive(CALLER, frame).unwrap().request.is_ok());
