@@ -404,6 +404,8 @@ impl LocalInterfaces<'_> {
             convention: self.handle.convention.clone(),
             metrics: self.metrics.clone(),
             tracer: self.tracer.clone(),
+            router: self.thread.runtime().clone(),
+            cores: available_parallelism().map_or(1, usize::from),
             stop: self.stop.clone(),
         };
         tokio::spawn(boxed(async move {

@@ -6,7 +6,7 @@ use std::{future::poll_fn, pin::Pin};
 use tokio::sync::{Semaphore, SemaphorePermit};
 
 /// A body up to this size needs no budget, because the number of connections is limited.
-const SMALL_BYTES: usize = 64 << 10;
+pub(super) const SMALL_BYTES: usize = 64 << 10;
 
 /// See the module documentation.
 pub(super) struct BodyBudget(Semaphore);

@@ -10,6 +10,7 @@ use super::{
     guard::Peer,
     pipeline::RequestPipeline,
     routes::{Access, has_access},
+    threads::{ConnectionThreads, Seat, run_on},
 };
 use crate::doctor::open_files;
 use axum::{
@@ -74,7 +75,7 @@ pub(super) fn most() -> usize {
 }
 
 /// Serves until `stop` is cancelled, and then finishes the requests that are in flight.
-pub(super) async fn serve(listener: &TcpListener, pipeline: Arc<RequestPipeline>, stop: CancellationToken) {
+pub(super) async fn serve(listener: &TcpListener, pipeline: Arc<RequestPipeline>, threads: ConnectionThreads, stop: CancellationToken) {
     let most = most();
     let room = Arc::new(Semaphore::new(most));
     let mut surplus = Surplus::default();
@@ -88,7 +89,7 @@ pub(super) async fn serve(listener: &TcpListener, pipeline: Arc<RequestPipeline>
             Ok((stream, from)) => {
                 let place = room.clone().try_acquire_owned().ok();
                 let admitted = if place.is_some() { Admitted::Fully } else { Admitted::ForOneProbe };
-                let connection = one(stream, from, admitted, pipeline.clone(), stop.clone());
+                let connection = one(stream, from, admitted, pipeline.clone(), threads.seat(), stop.child_token());
                 let task = tokio::spawn(boxed(async move {
                     let _place = place;
                     connection.await;
@@ -107,11 +108,13 @@ pub(super) async fn serve(listener: &TcpListener, pipeline: Arc<RequestPipeline>
     let _ = room.acquire_many(u32::try_from(most).unwrap_or(u32::MAX)).await;
 }
 
+/// Prepares a connection on the current runtime, because a TLS handshake would delay frames, and then serves it on its seat.
 async fn one(
     stream: TcpStream,
     from: SocketAddr,
     admitted: Admitted,
     pipeline: Arc<RequestPipeline>,
+    seat: Seat,
     stop: CancellationToken,
 ) {
     let peer = pipeline.rules.identify(&stream, from);
@@ -119,14 +122,22 @@ async fn one(
     let _ = stream.set_nodelay(true);
     // Otherwise a client that stops reading would keep its place permanently.
     let _ = set_tcp_user_timeout(&stream, HTTP_UNREAD_FOR.as_millis() as u32);
+    let Ok(stream) = register(stream, &seat) else { return };
     let Some(tls) = pipeline.rules.credentials.tls.as_ref().map(|tls| tls.get().clone()) else {
-        return serve_requests(stream, peer, admitted, pipeline, stop).await;
+        return _ = run_on(&seat.runtime, serve_requests(stream, peer, admitted, pipeline, stop)).await;
     };
     match stop.run_until_cancelled(timeout(HTTP_HEAD_WAIT, accept_tls(&tls, stream))).await {
-        Some(Ok(Ok(stream))) => Box::pin(serve_requests(stream, peer, admitted, pipeline, stop)).await,
+        Some(Ok(Ok(stream))) => _ = run_on(&seat.runtime, serve_requests(stream, peer, admitted, pipeline, stop)).await,
         Some(Ok(Err(error))) => tracing::debug!(ip = %peer.ip, %error, "the TLS handshake of an HTTP client failed"),
         Some(Err(_)) | None => {}
     }
+}
+
+/// Lets the seat's runtime watch the socket, so that a request wakes no other thread.
+fn register(stream: TcpStream, seat: &Seat) -> io::Result<TcpStream> {
+    let stream = stream.into_std()?;
+    let _seated = seat.runtime.enter();
+    TcpStream::from_std(stream)
 }
 
 fn too_many_connections() -> Response {
@@ -191,7 +202,7 @@ mod tests {
         let address = listener.local_addr().unwrap();
         let routes = axum::Router::new().route("/healthz", axum::routing::get(|| async { "alive" }));
         let pipeline = RequestPipeline::new(Arc::default(), Arc::default(), routes.into());
-        tokio::spawn(async move { serve(&listener, Arc::new(pipeline), CancellationToken::new()).await });
+        tokio::spawn(async move { serve(&listener, Arc::new(pipeline), ConnectionThreads::current(), CancellationToken::new()).await });
         let request = async |path: &str| {
             let mut stream = TcpStream::connect(address).await.unwrap();
             stream.write_all(format!("GET {path} HTTP/1.1\r\nHost: localhost\r\n\r\n").as_bytes()).await.unwrap();

@@ -42,6 +42,13 @@ impl MessageRoute {
         [Self::Ask, Self::Tell].into_iter().find(is_for)
     }
 
+    pub(super) async fn respond(self, shared: &HttpState, head: &Parts, body: &[u8]) -> Response {
+        match self {
+            Self::Ask => send_ask_request(shared, head, body).await.into_response(),
+            Self::Tell => send_tell_request(shared, head, body).await.into_response(),
+        }
+    }
+
     const fn prefix(self) -> &'static str {
         match self {
             Self::Ask => "/v1/ask/",
@@ -53,22 +60,27 @@ impl MessageRoute {
     fn parse(self, head: &Parts) -> Result<(Cow<'_, str>, MessageQuery), HttpError> {
         let rest = head.uri.path().strip_prefix(self.prefix()).ok_or_else(no_such_page)?;
         let path = percent_decode_str(rest).decode_utf8().map_err(|_| unparsable_uri())?;
-        let Query(query) = Query::try_from_uri(&head.uri).map_err(|_| unparsable_uri())?;
+        let query = head.uri.query().map(|_| Query::try_from_uri(&head.uri)).transpose().map_err(|_| unparsable_uri())?;
+        let query = query.map_or_else(MessageQuery::default, |Query(query)| query);
         Ok((path, query))
     }
 }
 
-pub(super) async fn tell(
-    State(shared): State<Arc<HttpState>>,
-    head: Parts,
-    body: Bytes,
-) -> Result<Response, HttpError> {
-    let (path, query) = MessageRoute::Tell.parse(&head)?;
+pub(super) async fn tell(State(shared): State<Arc<HttpState>>, head: Parts, body: Bytes) -> Response {
+    MessageRoute::Tell.respond(&shared, &head, &body).await
+}
+
+pub(super) async fn ask(State(shared): State<Arc<HttpState>>, head: Parts, body: Bytes) -> Response {
+    MessageRoute::Ask.respond(&shared, &head, &body).await
+}
+
+async fn send_tell_request(shared: &HttpState, head: &Parts, body: &[u8]) -> Result<Response, HttpError> {
+    let (path, query) = MessageRoute::Tell.parse(head)?;
     if head.headers.contains_key(IDEMPOTENCY_KEY) {
         return Err(bad_query("a tell cannot have an Idempotency-Key. Send the message to /v1/ask".to_owned()));
     }
-    let (target, message) = split(&shared, &path, &query)?;
-    let message = JsonMessage { target: &target, name: message, body: &body, extensions: query.extensions()? };
+    let (target, message) = split(shared, &path, &query)?;
+    let message = JsonMessage { target: &target, name: message, body, extensions: query.extensions()? };
     if query.settled()? {
         // An ask always finishes with a reply, an error or a timeout.
         shared.gateway.ask(message, wait(query.timeout.as_deref())?).await?;
@@ -78,7 +90,7 @@ pub(super) async fn tell(
     Ok(StatusCode::ACCEPTED.into_response())
 }
 
-#[derive(Deserialize)]
+#[derive(Default, Deserialize)]
 struct MessageQuery {
     settled: Option<String>,
     timeout: Option<String>,
@@ -117,7 +129,7 @@ fn split<'a>(shared: &HttpState, path: &'a str, query: &MessageQuery) -> Result<
         let text = format!("{message} is internal to Odeon, so it cannot be sent over HTTP");
         return Err(HttpError::new(StatusCode::UNPROCESSABLE_ENTITY, "unsupported", text));
     }
-    let target = address(&shared.stored_name(target.to_owned()))?;
+    let target = address(shared.convention.directory(|directory| directory.stored_name(target)).as_deref().unwrap_or(target))?;
     let may_create = query.create.is_none() || switch("create", query.create.as_deref())?;
     Ok((if may_create { target } else { target.existing() }, message))
 }
@@ -143,18 +155,18 @@ async fn send_ask(
     }
 }
 
-pub(super) async fn ask(State(shared): State<Arc<HttpState>>, head: Parts, body: Bytes) -> Result<Response, HttpError> {
-    let (path, query) = MessageRoute::Ask.parse(&head)?;
+async fn send_ask_request(shared: &HttpState, head: &Parts, body: &[u8]) -> Result<Response, HttpError> {
+    let (path, query) = MessageRoute::Ask.parse(head)?;
     let wait = wait(query.timeout.as_deref())?;
     let key = head.headers.get(IDEMPOTENCY_KEY).map(idempotency_key).transpose()?;
-    let (target, name) = split(&shared, &path, &query)?;
-    let message = JsonMessage { target: &target, name, body: &body, extensions: query.extensions()? };
+    let (target, name) = split(shared, &path, &query)?;
+    let message = JsonMessage { target: &target, name, body, extensions: query.extensions()? };
     let traceparent = head.headers.get(TRACEPARENT).and_then(|header| header.to_str().ok());
     let reply = match shared.tracer.begin(traceparent, "POST /v1/ask") {
-        None => send_ask(&shared, message, key, wait).await,
+        None => send_ask(shared, message, key, wait).await,
         Some(span) => {
             let extensions = &[message.extensions, &[Extension::Trace(span.context)]].concat();
-            let reply = Box::pin(send_ask(&shared, JsonMessage { extensions, ..message }, key, wait)).await;
+            let reply = Box::pin(send_ask(shared, JsonMessage { extensions, ..message }, key, wait)).await;
             let attributes =
                 vec![("url.path".to_owned(), format!("/v1/ask/{}", &path[..path.floor_char_boundary(1024)]))];
             shared.tracer.end(Span { attributes, error: reply.as_ref().err().map(ToString::to_string), ..span });
@@ -162,7 +174,7 @@ pub(super) async fn ask(State(shared): State<Arc<HttpState>>, head: Parts, body:
         }
     }?;
     if reply.is_stream {
-        return live::stream_reply(&shared, &reply);
+        return live::stream_reply(shared, &reply);
     }
     let mut response = Response::new(reply.json.into());
     response.headers_mut().insert(header::CONTENT_TYPE, JSON);

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `port`, `credentials` | the listener, its tokens and its certificate |
 //! | `connections`, `pipeline`, `body`, `guard`, `socket_owner` | the steps that every request passes through, including access control |
+//! | `threads` | the threads that serve the connections |
 //! | `routes` | the table of routes, with the access and the handler of each |
 //! | `actors` | creating and stopping actors |
 //! | `messages` | asks and tells |
@@ -30,6 +31,7 @@ mod probes;
 mod queries;
 mod routes;
 mod socket_owner;
+mod threads;
 mod workflows;
 
 use crate::{
@@ -55,7 +57,8 @@ pub(crate) use port::{HttpPort, PortError};
 use serde::de::DeserializeOwned;
 use serde_json::Value;
 use std::{io, sync::Arc, time::Duration};
-use tokio::sync::oneshot;
+use threads::{ConnectionThreads, run_on};
+use tokio::{runtime, sync::oneshot};
 use tokio_util::sync::CancellationToken;
 
 /// The longest wait for a reply.
@@ -77,18 +80,22 @@ pub(crate) struct HttpParts {
     pub(crate) convention: ConventionHandle,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) tracer: Tracer,
+    /// The runtime of the router's thread.
+    pub(crate) router: runtime::Handle,
+    pub(crate) cores: usize,
     /// Cancelled to stop serving.
     pub(crate) stop: CancellationToken,
 }
 
 /// Serves until the agent stops. `socket` is the gateway's link to its agent.
 pub(crate) async fn serve(port: HttpPort, socket: Socket, parts: HttpParts) -> io::Result<()> {
-    let HttpParts { controller, convention, metrics, tracer, stop } = parts;
-    let gateway = Arc::new(inner_client::connect(socket, "http").await?);
+    let HttpParts { controller, convention, metrics, tracer, router, cores, stop } = parts;
+    let connected = run_on(&router, inner_client::connect(socket, "http")).await;
+    let gateway = Arc::new(connected.ok_or_else(|| io::Error::other("the router has stopped"))??);
     let streams = live::EventStreams::new(connections::most() / 2, stop.clone());
     let shared = Arc::new(HttpState { convention, gateway, controller, metrics: metrics.clone(), tracer, streams });
     let routes = Routes::of_agent(shared);
-    port.serve(routes, metrics, stop).await;
+    port.serve(routes, metrics, ConnectionThreads::new(router, cores), stop).await;
     Ok(())
 }
 

@@ -1,28 +1,37 @@
 //! The steps that every HTTP request passes through: access control, counting, reading the body, and formatting errors.
 //!
 //! They are one function instead of middleware layers, because axum clones and boxes all inner layers for each layer and request.
+//!
+//! A connection may be on the router's thread, so only small asks and tells are handled where they arrive. All other requests go to the
+//! agent's main runtime.
 
 use super::{
     HttpState,
-    body::{BodyBudget, BodyError},
+    body::{BodyBudget, BodyError, SMALL_BYTES},
     error::HttpError,
     guard::{AccessRules, Caller, Peer},
-    messages::{self, MessageRoute},
-    routes, unparsable_uri,
+    messages::MessageRoute,
+    routes,
+    threads::run_on,
+    unparsable_uri,
 };
 use crate::observe::metrics::Metrics;
 use axum::{
     Router,
     body::{Body, Bytes},
-    extract::{DefaultBodyLimit, State},
+    extract::DefaultBodyLimit,
     http::{Request, StatusCode, header, request::Parts},
     response::{IntoResponse, Response},
 };
 use hyper::{body::Incoming, service::Service};
 use hyper_util::service::TowerToHyperService;
-use odeon_protocol::limits::{BODY_BYTES_MAX, HTTP_BODY_WAIT};
+use odeon_protocol::{
+    Reason,
+    control::Refusal,
+    limits::{BODY_BYTES_MAX, HTTP_BODY_WAIT},
+};
 use std::sync::Arc;
-use tokio::time::timeout;
+use tokio::{runtime, time::timeout};
 
 /// The handlers of a port.
 pub(super) struct Routes {
@@ -43,18 +52,14 @@ impl Routes {
     }
 
     async fn call(&self, mut head: Parts, body: Bytes, caller: Caller) -> Response {
-        match MessageRoute::of(&head).zip(self.agent.clone()) {
-            Some((MessageRoute::Ask, agent)) => messages::ask(State(agent), head, body).await.into_response(),
-            Some((MessageRoute::Tell, agent)) => messages::tell(State(agent), head, body).await.into_response(),
-            None => {
-                head.extensions.insert(caller);
-                let mut request = Request::from_parts(head, Body::from(body));
-                DefaultBodyLimit::max(BODY_BYTES_MAX).apply(&mut request);
-                // It is boxed so that the future of a message stays small.
-                let Ok(response) = Box::pin(self.router.call(request)).await;
-                explain(response)
-            }
+        if let Some((route, agent)) = MessageRoute::of(&head).zip(self.agent.as_ref()) {
+            return route.respond(agent, &head, &body).await;
         }
+        head.extensions.insert(caller);
+        let mut request = Request::from_parts(head, Body::from(body));
+        DefaultBodyLimit::max(BODY_BYTES_MAX).apply(&mut request);
+        let Ok(response) = self.router.call(request).await;
+        explain(response)
     }
 }
 
@@ -63,12 +68,14 @@ pub(super) struct RequestPipeline {
     pub(super) rules: Arc<AccessRules>,
     bodies: BodyBudget,
     metrics: Arc<Metrics>,
-    routes: Routes,
+    routes: Arc<Routes>,
+    main_runtime: runtime::Handle,
 }
 
 impl RequestPipeline {
+    /// Must be called on the agent's main runtime.
     pub(super) fn new(rules: Arc<AccessRules>, metrics: Arc<Metrics>, routes: Routes) -> Self {
-        Self { rules, bodies: BodyBudget::new(), metrics, routes }
+        Self { rules, bodies: BodyBudget::new(), metrics, routes: Arc::new(routes), main_runtime: runtime::Handle::current() }
     }
 
     /// Checks the access, reads the whole body with a timeout, and then runs the handler.
@@ -83,7 +90,12 @@ impl RequestPipeline {
             Ok(Ok((body, _share))) => {
                 // Strip a byte order mark, which some editors add and JSON does not allow.
                 let start = if body.starts_with(b"\xef\xbb\xbf") { 3 } else { 0 };
-                self.routes.call(head, body.slice(start..), caller).await
+                let small_message = MessageRoute::of(&head).filter(|_| body.len() <= SMALL_BYTES);
+                if let Some((route, agent)) = small_message.zip(self.routes.agent.as_ref()) {
+                    return route.respond(agent, &head, &body[start..]).await;
+                }
+                // It is boxed so that the future of a small message stays small.
+                Box::pin(self.call_on_main_runtime(head, body.slice(start..), caller)).await
             }
             Ok(Err(BodyError::Busy)) => {
                 let text = "the agent is handling too many large requests. Retry in a second".to_owned();
@@ -95,6 +107,13 @@ impl RequestPipeline {
                 HttpError::new(StatusCode::REQUEST_TIMEOUT, "timeout", text).into_response()
             }
         }
+    }
+
+    async fn call_on_main_runtime(&self, head: Parts, body: Bytes, caller: Caller) -> Response {
+        let routes = self.routes.clone();
+        let response = run_on(&self.main_runtime, async move { routes.call(head, body, caller).await }).await;
+        let text = "the request has ended without a response. See the agent's log";
+        response.unwrap_or_else(|| HttpError::from(Refusal::new(Reason::Unreachable, text)).into_response())
     }
 }
 

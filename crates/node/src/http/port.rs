@@ -5,6 +5,7 @@ use super::{
     credentials::{CredentialError, Credentials},
     guard::AccessRules,
     pipeline::{RequestPipeline, Routes},
+    threads::ConnectionThreads,
 };
 use crate::{
     config::{AgentConfig, Bind},
@@ -64,10 +65,10 @@ impl HttpPort {
         let stop = CancellationToken::new();
         // A connection that stayed open would keep getting these routes.
         let _close_connections = stop.clone().drop_guard();
-        self.serve(routes.into(), Arc::default(), stop).await;
+        self.serve(routes.into(), Arc::default(), ConnectionThreads::current(), stop).await;
     }
 
-    pub(super) async fn serve(&self, routes: Routes, metrics: Arc<Metrics>, stop: CancellationToken) {
+    pub(super) async fn serve(&self, routes: Routes, metrics: Arc<Metrics>, threads: ConnectionThreads, stop: CancellationToken) {
         let reload = async {
             loop {
                 sleep(RELOAD_INTERVAL).await;
@@ -77,7 +78,7 @@ impl HttpPort {
         };
         let pipeline = Arc::new(RequestPipeline::new(self.rules.clone(), metrics, routes));
         tokio::select! {
-            () = connections::serve(&self.listener, pipeline, stop) => {}
+            () = connections::serve(&self.listener, pipeline, threads, stop) => {}
             () = reload, if self.rules.credentials.has_files() => {}
         }
     }

@@ -417,7 +417,7 @@ impl Router {
             return self.pass_to_troupe(origin, header.to, frame);
         }
         if header.to.is_none() {
-            let Some(name) = name_of(&frame) else {
+            let Some(name) = frame::extensions_of(&frame).to_name() else {
                 return self.give_back(
                     &frame,
                     &Why::not_run(Reason::NoSuchActor, "the message has neither an address nor a name"),
@@ -429,8 +429,9 @@ impl Router {
                 FrameOrigin::Process(process) => self.table.route(known.place) == Route::Process(process),
                 _ => false,
             };
-            let Some(known) = self.table.name(&name).filter(|known| !self.holds.has(&name) && !is_in_origin(known))
+            let Some(known) = self.table.name(name).filter(|known| !self.holds.has(name) && !is_in_origin(known))
             else {
+                let name = name.to_owned();
                 return self.hold(&name, frame);
             };
             if self.table.route(known.place) == Route::Troupe {
@@ -439,10 +440,10 @@ impl Router {
             self.follow(&header, Direct::NONE, HoldTurn::Last, known.place);
             header.to = known.place;
             header.to_epoch = known.epoch;
-            frame::set_to(&mut frame, known.place, known.epoch);
             if let FrameOrigin::Process(process) = origin {
-                self.tell_where(process, &name, known);
+                self.tell_where(process, name, known);
             }
+            frame::set_to(&mut frame, known.place, known.epoch);
         }
         if matches!(origin, FrameOrigin::Peer(_)) && self.bounced.has(header.from, header.flow, header.to) {
             return self.bounce(frame, "the name has moved in the meantime");

@@ -15,6 +15,7 @@ use odeon_protocol::{
     Address, Direct, Failure, Reason, Serial,
     control::{self, FromAgent, ToAgent, Welcome},
     erase::boxed,
+    fast_hash::FastHash,
     frame::{Class, Codec, Extension, Frame, Header, Kind, UnknownFields, flags},
     limits::BODY_BYTES_MAX,
     stream::STREAM_FINGERPRINT,
@@ -54,7 +55,7 @@ enum Response {
 #[derive(Default)]
 struct Requests {
     /// Pending requests, keyed by correlation, request or flow number. All three come from the same counter.
-    waiting: HashMap<u64, oneshot::Sender<Result<Response, Failure>>>,
+    waiting: HashMap<u64, oneshot::Sender<Result<Response, Failure>>, FastHash>,
     /// Why the connection was lost.
     lost: Option<String>,
     /// Why the agent has disconnected this client, if its token is no longer valid.
