@@ -625,8 +625,14 @@ pub struct ActorInfo {
 /// Writes a control message as a frame's body.
 #[must_use]
 pub fn encode<T: Serialize>(message: &T) -> Vec<u8> {
+    encode_with_capacity(message, 0)
+}
+
+/// Does the same as [`encode`] for a message whose size is roughly known, so that its buffer need not grow.
+#[must_use]
+pub fn encode_with_capacity<T: Serialize>(message: &T, bytes: usize) -> Vec<u8> {
     // Serializing these types into memory cannot fail, because they have no maps of unknown length and no custom implementations.
-    postcard::to_stdvec(message).unwrap_or_default()
+    postcard::to_io(message, Vec::with_capacity(bytes)).unwrap_or_default()
 }
 
 /// Reads a control message from a frame's body.

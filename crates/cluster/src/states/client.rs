@@ -10,7 +10,7 @@
 //!   waiting. After that it is told how many it missed.
 //! - **CL-4.** A request that still lacks its quorum is repeated to a replica that answered while it was incomplete, because that
 //!   replica may have been refilled since then.
-//! - **CL-5.** Small saves go at once only to the fastest quorum. See [`pace`].
+//! - **CL-5.** Small saves go at once only to the fastest quorum, at the pace of its slowest member. See [`pace`].
 //! - **CL-6.** While the unfinished loads hold [`STATES_LOADING_BYTES`], only those loads are sent. The others wait for them.
 
 mod answers;
@@ -142,7 +142,7 @@ pub struct StateClient<R> {
     refused: Option<String>,
     /// When a request last reached a quorum.
     progressed: Option<Time>,
-    /// When the saves that are held back from a spare replica have to be considered again.
+    /// When the saves that are held back from a replica have to be considered again.
     due: Option<Time>,
 }
 
@@ -523,8 +523,13 @@ impl<R> ClientTurn<'_, R> {
         if !self.copies.next.is_empty() || *bytes >= LARGE_FRAME_BYTES / 2 {
             return None;
         }
-        let spare_until = pace::spare_until(way.latency, ways.iter().map(|way| way.latency), self.now)?;
-        Some(spare_until.min(oldest.since + SPARE_DELAY)).filter(|until| self.now < *until)
+        let all = ways.iter().map(|way| way.latency);
+        let until = pace::spare_until(way.latency, all.clone(), self.now).or_else(|| {
+            let first = way.saves.front();
+            let lacks_it = |other: &&CopyWay| other.saves.front().is_some_and(|own| Some(own) <= first);
+            pace::ahead_until(way.latency, ways.iter().filter(lacks_it).map(|way| way.latency), all, self.now)
+        })?;
+        Some(until.min(oldest.since + SPARE_DELAY)).filter(|until| self.now < *until)
     }
 
     fn send_batch(&mut self, position: usize) {

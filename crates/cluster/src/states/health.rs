@@ -1,7 +1,7 @@
 //! The store's availability and fault tolerance, derived from the replicas' reports.
 
 use super::{Condition, ReplicaReport, ReplicaView, is_agreed, majority, sources_needed};
-use odeon_protocol::{NodeId, erase::CollectTree};
+use odeon_protocol::NodeId;
 use std::collections::BTreeMap;
 
 /// Replicas that have been quiet for this long have no save in flight, so their digests are comparable.

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use odeon_protocol::{
     Boot, Direct, NodeId, Reason,
     appended::decode_known,
-    control::{Refusal, encode},
+    control::{Refusal, encode, encode_with_capacity},
     frame::{Class, Frame, Header, Kind, flags, kind_of},
     limits::{LARGE_FRAME_BYTES, LINK_CALLS_MAX},
     peer::{PeerReply, PeerRequest},
@@ -92,19 +92,23 @@ pub(crate) fn is_request(frame: &[u8]) -> bool {
     is_call(frame) && Header::read(frame).is_ok_and(|(header, _)| header.has(flags::OPENS))
 }
 
-/// Returns whether a request is safe to repeat (LC-2) and has a small reply.
-fn may_use_link(request: &PeerRequest) -> bool {
+/// Returns the rough size of a request, if it is safe to repeat (LC-2) and has a small reply.
+fn size_on_link(request: &PeerRequest) -> Option<usize> {
     match request {
-        PeerRequest::States { requests, .. } => are_small_saves(requests),
-        PeerRequest::Place { spec, .. } => spec.global_name.is_some(),
-        _ => false,
+        PeerRequest::States { requests, .. } => size_of_small_saves(requests),
+        PeerRequest::Place { spec, .. } => spec.global_name.as_ref().map(|name| name.len() + spec.args.len()),
+        _ => None,
     }
+}
+
+fn size_of_small_saves(requests: &[StateRequest]) -> Option<usize> {
+    let bytes = |request: &StateRequest| if let StateRequest::Save(save) = request { Some(save.bytes()) } else { None };
+    requests.iter().map(bytes).sum::<Option<usize>>().filter(|bytes| *bytes <= LARGE_FRAME_BYTES)
 }
 
 /// Returns whether both a batch and its reply are small. The reply to a load may be large.
 pub fn are_small_saves(requests: &[StateRequest]) -> bool {
-    let bytes = |request: &StateRequest| if let StateRequest::Save(save) = request { Some(save.bytes()) } else { None };
-    requests.iter().map(bytes).sum::<Option<usize>>().is_some_and(|bytes| bytes <= LARGE_FRAME_BYTES)
+    size_of_small_saves(requests).is_some()
 }
 
 impl LinkCalls {
@@ -114,7 +118,7 @@ impl LinkCalls {
 
     /// Registers a request and returns its frame, or `None` if it has to use the control connection.
     pub(crate) fn begin(&self, node: NodeId, request: &PeerRequest, then: ReplyTo) -> Option<(OpenCall, Bytes)> {
-        let body = may_use_link(request).then(|| encode(request))?;
+        let body = encode_with_capacity(request, size_on_link(request)?);
         let number = {
             let CallsState { last_number, peers } = &mut *self.state.lock();
             let peer = peers.entry(node).or_default();
@@ -151,7 +155,7 @@ impl LinkCalls {
 
     fn admit(&self, from: NodeId, frame: &Frame) -> Result<(PeerRequest, OwnedSemaphorePermit), Refusal> {
         let request = (frame.bytes().len() <= LARGE_FRAME_BYTES).then(|| decode_known(frame.body_slice()).ok());
-        let request = request.flatten().filter(may_use_link);
+        let request = request.flatten().filter(|request| size_on_link(request).is_some());
         let request =
             request.ok_or_else(|| Refusal::new(Reason::Protocol, "this request is not valid on a data link"))?;
         let serving = self.state.lock().peers.entry(from).or_default().serving.clone();

@@ -124,7 +124,8 @@ async fn one(
     let _ = set_tcp_user_timeout(&stream, HTTP_UNREAD_FOR.as_millis() as u32);
     let Ok(stream) = register(stream, &seat) else { return };
     let Some(tls) = pipeline.rules.credentials.tls.as_ref().map(|tls| tls.get().clone()) else {
-        return _ = run_on(&seat.runtime, serve_requests(stream, peer, admitted, pipeline, stop)).await;
+        run_on(&seat.runtime, serve_requests(stream, peer, admitted, pipeline, stop)).await;
+        return;
     };
     match stop.run_until_cancelled(timeout(HTTP_HEAD_WAIT, accept_tls(&tls, stream))).await {
         Some(Ok(Ok(stream))) => _ = run_on(&seat.runtime, serve_requests(stream, peer, admitted, pipeline, stop)).await,

@@ -98,7 +98,8 @@ impl Link {
     pub(super) fn save_state(&self, save: StateSave, receipt: SaveReceipt) {
         let request = self.requests.next.fetch_add(1, Ordering::Relaxed);
         self.requests.saves.lock().insert(request, receipt);
-        self.say(&ToAgent::SaveState { request, save: Box::new(save) });
+        let bytes = save.bytes();
+        self.say_encoded(&control::encode_with_capacity(&ToAgent::SaveState { request, save: Box::new(save) }, bytes));
         if self.outbox.is_closed() {
             // The link may have been lost before the save was registered.
             self.requests.lose();

@@ -336,8 +336,11 @@ impl Link {
     }
 
     pub(crate) fn say(&self, message: &ToAgent) {
-        let header = Header { class: Class::Urgent, ..Header::new(Kind::Control) };
-        self.push(&header, &[], &odeon_protocol::control::encode(message));
+        self.say_encoded(&odeon_protocol::control::encode(message));
+    }
+
+    fn say_encoded(&self, message: &[u8]) {
+        self.push(&Header { class: Class::Urgent, ..Header::new(Kind::Control) }, &[], message);
     }
 
     /// Like [`Link::say`], but the message stays behind all earlier frames, including large ones.

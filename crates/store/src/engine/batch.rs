@@ -30,7 +30,7 @@ impl Frame {
 
     pub(super) fn encode(&self) -> Outcome<Vec<u8>> {
         const USUAL_ENTRY_BYTES: usize = 256;
-        Ok(postcard::to_extend(self, Vec::with_capacity(self.entries.len() * USUAL_ENTRY_BYTES))?)
+        Ok(postcard::to_io(self, Vec::with_capacity(self.entries.len() * USUAL_ENTRY_BYTES))?)
     }
 
     pub(super) fn decode(bytes: &[u8]) -> Outcome<Self> {

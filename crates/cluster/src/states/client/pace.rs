@@ -2,6 +2,8 @@
 //!
 //! - **PA-1.** A save is held back from a *spare* replica for at most [`SPARE_DELAY`].
 //! - **PA-2.** A replica that has failed, or whose batch takes twice as long as the spare's usually do, becomes the spare.
+//! - **PA-3.** While a slower member of the quorum is busy and still lacks a save, the faster ones wait for it too. Their syncs could
+//!   not complete the save any sooner.
 
 use crate::states::majority;
 use odeon_protocol::Time;
@@ -50,4 +52,18 @@ pub(super) fn spare_until(
     let faster = all.clone().filter(|other| other.expected(now) < own);
     let late_at = faster.clone().filter_map(|other| Some(other.sent_at? + 2 * own)).min();
     (faster.count() >= majority(all.count())).then(|| late_at.unwrap_or(now + SPARE_DELAY))
+}
+
+/// If the replica with the latency `own` is ahead of the quorum, returns when the member that it waits for will be late (PA-3).
+///
+/// `lacking` are the replicas to which its oldest waiting save has not been sent either.
+pub(super) fn ahead_until(
+    own: ReplicaLatency,
+    lacking: impl Iterator<Item = ReplicaLatency>,
+    all: impl Iterator<Item = ReplicaLatency> + Clone,
+    now: Time,
+) -> Option<Time> {
+    let is_needed = |other: &ReplicaLatency| spare_until(*other, all.clone(), now).is_none();
+    let slower = lacking.filter(|other| other.usual > own.usual).filter(is_needed);
+    slower.filter_map(|other| Some(other.sent_at? + 2 * other.usual)).max()
 }

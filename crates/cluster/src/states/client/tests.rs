@@ -258,3 +258,22 @@ fn loads_and_large_saves_go_to_all_replicas_at_once() {
         assert_eq!(asked_hosts(&harness), [1, 2, 3]);
     }
 }
+
+#[test]
+fn the_fastest_replica_waits_for_the_rest_of_its_quorum_unless_that_is_late() {
+    for is_late in [false, true] {
+        let mut harness = with_known_latencies();
+        harness.handle(vec![save("a")]);
+        harness.pass(MILLISECOND);
+        harness.answer(1, 0);
+        harness.handle(vec![save("b")]);
+        harness.handle(vec![save("c")]);
+        assert_eq!(asked_hosts(&harness), [2]);
+        match is_late {
+            true => harness.pass(harness.client.due().unwrap().since(harness.now)),
+            false => harness.answer(2, 0),
+        }
+        assert!(harness.now <= Time::ZERO + 7 * MILLISECOND);
+        assert_eq!(harness.batches[&node(1)].1.len(), 2, "one sync takes both saves");
+    }
+}
