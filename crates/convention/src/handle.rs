@@ -1,8 +1,7 @@
 //! The interface through which the rest of the agent uses the convention (cluster).
 
 use crate::{
-    OpenCall, ReplyTo,
-    Backup,
+    Backup, OpenCall, ReplyTo,
     doctor::report::DoctorFacts,
     error::{BootEnd, CallError, ProposeError},
     health::{

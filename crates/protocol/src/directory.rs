@@ -284,6 +284,8 @@ pub enum Answer {
     Granted {
         /// The fencing token, larger than every earlier one of the convention.
         epoch: u64,
+        /// Whether it is certain that no actor or operator has had an epoch for this name before.
+        is_first: bool,
     },
     /// Another actor holds the name.
     Held(Box<NameRecord>),

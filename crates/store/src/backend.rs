@@ -66,10 +66,7 @@ impl StateBackend {
     ) -> Result<StateAnswers, StoreError> {
         match self {
             Self::Replicas(convention) => {
-                match convention
-                    .call(party, PeerRequest::States { number, requests }, REPLICA_TIMEOUT)
-                    .await
-                {
+                match convention.call(party, PeerRequest::States { number, requests }, REPLICA_TIMEOUT).await {
                     Ok(PeerReply::States(answers)) => Ok(answers),
                     Ok(_) => Err(StoreError::UnexpectedReply),
                     Err(error) => Err(error.into()),

@@ -50,3 +50,27 @@ fn slow_disks_cost_neither_the_leader_nor_an_actor() {
     assert!(reported.is_some_and(|after| after < Duration::from_secs(30)));
     assert_eq!(epochs(), before);
 }
+
+#[test]
+#[ignore = "long: .ci/long progress"]
+fn the_first_change_of_a_new_actor_takes_three_syncs() {
+    let folder = tempfile::tempdir().unwrap();
+    let convention = Convention::of(&with_slow_syncs(folder.path()), 1, &[]);
+    let h1 = &convention.agents[0];
+    deploy(h1);
+    h1.ask("probe.saver/earlier", "Pad", r#"{"bytes": 1}"#);
+    let slow = folder.path().join("slow");
+    fs::write(&slow, "").unwrap();
+    let syncs = || fs::metadata(&slow).unwrap().len();
+    let mut last_change = (0, Instant::now());
+    let before = wait_for("the checkpoints of the earlier changes", || {
+        if syncs() != last_change.0 {
+            last_change = (syncs(), Instant::now());
+        }
+        (last_change.1.elapsed() > Duration::from_secs(5)).then_some(last_change.0)
+    });
+    let began = Instant::now();
+    h1.ask("probe.saver/new", "Pad", r#"{"bytes": 1}"#);
+    println!("the reply took {:?}", began.elapsed());
+    assert_eq!(syncs() - before, 3, "the claim, the report of the start, and the save");
+}

@@ -54,6 +54,7 @@ impl Directory {
             }
             Change::NameMoved { name, state, holder, epoch } => self.move_name(name, *state, *holder, *epoch),
             Change::NameGone(name) => {
+                self.state.used_names.add(name);
                 if let Some(before) = self.state.names.remove(name) {
                     self.forget_place(&before);
                 }

@@ -30,6 +30,7 @@ mod reverts;
 mod rollouts;
 mod states;
 mod tokens;
+mod used_names;
 
 #[cfg(test)]
 mod tests;
@@ -57,6 +58,7 @@ use odeon_protocol::{
 use requests::AnsweredRequests;
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use std::{collections::BTreeMap, sync::Arc};
+use used_names::UsedNames;
 
 /// The state that the voters replicate, and that every other agent follows without its secrets.
 #[derive(Clone, Debug, Default)]
@@ -96,6 +98,8 @@ struct DirectoryState {
     /// Whether any actor has ever been archived.
     #[serde(deserialize_with = "read_added")]
     has_archive: bool,
+    #[serde(deserialize_with = "read_added")]
+    used_names: UsedNames,
 }
 
 /// Deserializes the names one by one, because imbl would preallocate as many entries as the input claims to have.

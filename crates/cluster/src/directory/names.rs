@@ -88,7 +88,7 @@ impl Directory {
     /// Decides a claim whose grant also reserves the following epochs.
     pub(super) fn claim_epochs(&self, claim: &Claim) -> Result<Decision, Denied> {
         let mut decision = self.claim(claim)?;
-        if let (Answer::Granted { epoch }, false) = (&decision.answer, decision.changes.is_empty())
+        if let (Answer::Granted { epoch, .. }, false) = (&decision.answer, decision.changes.is_empty())
             && !planted::is(Fault::EpochsNotReserved)
         {
             decision.changes.push(Change::EpochRaised(epoch + u64::from(EPOCHS_PER_GRANT) - 1));
@@ -128,7 +128,8 @@ impl Directory {
             epoch,
             proven,
         };
-        Decision { answer: Answer::Granted { epoch }, changes: vec![Change::Name(Arc::new(record))] }
+        let is_first = self.name(&claim.name).is_none() && !self.state.used_names.may_have(&claim.name);
+        Decision { answer: Answer::Granted { epoch, is_first }, changes: vec![Change::Name(Arc::new(record))] }
     }
 
     /// Grants a known name again. The name keeps its declaration.
@@ -141,7 +142,7 @@ impl Directory {
             holder: Some(claim.holder),
             epoch,
         };
-        Decision { answer: Answer::Granted { epoch }, changes: vec![change] }
+        Decision { answer: Answer::Granted { epoch, is_first: false }, changes: vec![change] }
     }
 
     pub(super) fn started(&self, name: &Arc<str>, epoch: u64) -> Decision {

@@ -166,7 +166,7 @@ mod tests {
         }
         let generation = new.member(node(1)).unwrap().generation;
         let fresh = Command::Claim(Claim { generation, ..claim_of(51, "unseen", 1, 0) });
-        let Answer::Granted { epoch } = new.apply(&fresh).answer else { panic!("the name is free here") };
+        let Answer::Granted { epoch, .. } = new.apply(&fresh).answer else { panic!("the name is free here") };
         assert!(epoch > lost.epoch() + 1_000_000);
     }
 

@@ -119,7 +119,10 @@ impl Directory {
                 }))
             }
         };
-        Ok(Decision { answer: Answer::Granted { epoch }, changes: vec![change] })
+        // The operator may save under this epoch, so the name counts as used although it gets no record.
+        let used = (self.name(name).is_none() && declaration.is_none()).then(|| Change::NameGone(name.clone()));
+        let changes = used.into_iter().chain([change]).collect();
+        Ok(Decision { answer: Answer::Granted { epoch, is_first: false }, changes })
     }
 }
 
@@ -265,7 +268,7 @@ mod tests {
         for (name, epoch) in [("held", 2), ("free", 3), ("free", 4)] {
             let declaration = Some(Arc::new(declaration()));
             let answer = apply(&mut directory, |_| ReplicaCommand::ReserveEpoch { name: named(name), declaration });
-            assert_eq!((answer, directory.epoch()), (Answer::Granted { epoch }, epoch));
+            assert_eq!((answer, directory.epoch()), (Answer::Granted { epoch, is_first: false }, epoch));
         }
         let record = |name| directory.name(name).map(|record| (record.state, record.epoch));
         assert_eq!([record("held"), record("free")], [Some((NameState::Starting, 1)), Some((NameState::Dormant, 4))]);

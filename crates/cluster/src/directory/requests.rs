@@ -23,6 +23,7 @@ enum KeptAnswer {
     Held,
     TypeMismatch,
     Denied(Denied),
+    GrantedFirst(u64),
 }
 
 impl AnsweredRequests {
@@ -30,7 +31,8 @@ impl AnsweredRequests {
         let kept = match answer {
             // A retry would be refused in the same way regardless of the state, so these strings need not be cached.
             Answer::Denied(Denied::BadName(_) | Denied::TooBig { .. }) => return,
-            Answer::Granted { epoch } => KeptAnswer::Granted(*epoch),
+            Answer::Granted { epoch, is_first: false } => KeptAnswer::Granted(*epoch),
+            Answer::Granted { epoch, is_first: true } => KeptAnswer::GrantedFirst(*epoch),
             Answer::Held(_) => KeptAnswer::Held,
             Answer::TypeMismatch { .. } => KeptAnswer::TypeMismatch,
             Answer::Denied(denied) => KeptAnswer::Denied(denied.clone()),
@@ -55,16 +57,16 @@ impl Directory {
         let kept = self.state.private.requests.kept.get(&claim.request)?;
         let record = self.name(&claim.name);
         Some(match (kept, record) {
-            (KeptAnswer::Granted(epoch), Some(record))
+            (KeptAnswer::Granted(epoch) | KeptAnswer::GrantedFirst(epoch), Some(record))
                 if record.epoch == *epoch && record.holder == Some(claim.holder) =>
             {
-                Answer::Granted { epoch: *epoch }
+                Answer::Granted { epoch: *epoch, is_first: matches!(kept, KeptAnswer::GrantedFirst(_)) }
             }
             (KeptAnswer::Held, Some(record)) if record.holder.is_some() => Answer::Held(Box::new(record.clone())),
             (KeptAnswer::TypeMismatch, Some(record)) if record.declaration.type_name != claim.declaration.type_name => {
                 super::names::type_mismatch(record, claim)
             }
-            (KeptAnswer::Granted(_) | KeptAnswer::Changed, record) => {
+            (KeptAnswer::Granted(_) | KeptAnswer::GrantedFirst(_) | KeptAnswer::Changed, record) => {
                 Answer::Changed { record: record.cloned().map(Box::new) }
             }
             (KeptAnswer::Held | KeptAnswer::TypeMismatch, _) => Answer::Denied(Denied::TooLate),
@@ -83,7 +85,7 @@ mod tests {
         let mut requests = AnsweredRequests::default();
         let id = |number| RequestId { node: NodeId(1), boot: Boot(1), number };
         for number in 0..REQUESTS_KEPT as u64 + 10 {
-            requests.remember(id(number), &Answer::Granted { epoch: number });
+            requests.remember(id(number), &Answer::Granted { epoch: number, is_first: false });
         }
         assert_eq!(requests.kept.len(), REQUESTS_KEPT);
         assert_eq!(requests.order.len(), REQUESTS_KEPT);

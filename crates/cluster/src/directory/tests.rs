@@ -32,7 +32,7 @@ fn three() -> Directory {
 
 fn granted(answer: Answer) -> u64 {
     match answer {
-        Answer::Granted { epoch } => epoch,
+        Answer::Granted { epoch, .. } => epoch,
         other => panic!("not granted: {other:?}"),
     }
 }
@@ -584,7 +584,7 @@ proptest! {
                 _ => false,
             };
             match directory.apply(command).answer {
-                Answer::Granted { epoch: granted } if !repeated => {
+                Answer::Granted { epoch: granted, .. } if !repeated => {
                     prop_assert_eq!(granted, epoch + 1);
                     prop_assert_eq!(directory.epoch(), granted);
                 }

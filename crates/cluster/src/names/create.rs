@@ -361,7 +361,7 @@ impl<R, H: NameContext> NameTurn<'_, R, H> {
     pub(super) fn claimed(&mut self, bid: Bid, seat: WorkerPlace, answer: Result<Answer, Refusal>) {
         let name = &bid.name.clone();
         match answer {
-            Ok(Answer::Granted { epoch }) => self.granted(bid, seat, epoch),
+            Ok(Answer::Granted { epoch, is_first }) => self.granted(bid, seat, epoch, is_first),
             Ok(Answer::Held(record)) => self.read_another(name, Some(*record)),
             Ok(Answer::Changed { record }) => self.read_another(name, record.map(|record| *record)),
             Ok(Answer::TypeMismatch { has, .. }) => self.fail(name, taken(name, &has)),
@@ -394,7 +394,7 @@ impl<R, H: NameContext> NameTurn<'_, R, H> {
         self.decide(name, record);
     }
 
-    fn granted(&mut self, bid: Bid, seat: WorkerPlace, epoch: u64) {
+    fn granted(&mut self, bid: Bid, seat: WorkerPlace, epoch: u64, is_first: bool) {
         let name = bid.name.clone();
         let type_name = bid.declaration.type_name.clone();
         self.names.heard.of(epoch);
@@ -411,7 +411,7 @@ impl<R, H: NameContext> NameTurn<'_, R, H> {
         self.refuse_other_types(&name, &type_name);
         self.step(&name, NameStep::Starting(seat.serial));
         self.names.held.insert(name, seat.serial);
-        self.act(NameAction::Start { bid: granted, seat, epoch });
+        self.act(NameAction::Start { bid: granted, seat, epoch, is_first });
     }
 
     pub(super) fn started(&mut self, name: &Arc<str>, serial: Serial, epoch: u64) {

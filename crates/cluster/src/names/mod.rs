@@ -134,7 +134,8 @@ pub enum NameAction<R> {
     /// [`NameEvent::Claimed`].
     Claim(Bid),
     /// Start the actor, whose name was granted under that epoch: [`NameEvent::Started`] or [`NameEvent::StartFailed`].
-    Start { bid: Bid, seat: WorkerPlace, epoch: u64 },
+    /// `is_first` is set if the name has certainly had no earlier grant.
+    Start { bid: Bid, seat: WorkerPlace, epoch: u64, is_first: bool },
     /// Ask a host to adopt a name that was handed over to it: [`NameEvent::Offered`].
     Offer { to: NodeId, adoption: Adoption },
     /// Report a name's new status to the name directory: [`NameEvent::Told`].

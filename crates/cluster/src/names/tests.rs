@@ -286,7 +286,7 @@ impl World {
                 let answer = Ok(self.directory.apply(&Command::Claim(claim)).answer);
                 Some(NameEvent::Claimed { bid, seat: WorkerPlace { worker: WORKER, serial, spare_epochs: 0 }, answer })
             }
-            NameAction::Start { bid, seat, epoch } => {
+            NameAction::Start { bid, seat, epoch, .. } => {
                 let name = bid.name.clone();
                 let starts = self.below(5) > 0;
                 if !starts {
@@ -397,7 +397,7 @@ fn a_free_name_is_claimed_and_started_and_its_creator_answered() {
     let claims = handle(site, chosen);
     let [NameAction::Claim(bid)] = &claims[..] else { panic!("{claims:?}") };
     let seat = WorkerPlace { worker: WORKER, serial: Serial(7), spare_epochs: 0 };
-    let answer = Ok(Answer::Granted { epoch: 4 });
+    let answer = Ok(Answer::Granted { epoch: 4, is_first: false });
     let starts = handle(site, NameEvent::Claimed { bid: bid.clone(), seat, answer });
     let [NameAction::Start { bid, epoch: 4, .. }] = &starts[..] else { panic!("{starts:?}") };
     site.actors.insert(seat.serial, Actor { bid: bid.clone(), epoch: 4, lives: true });

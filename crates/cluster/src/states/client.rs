@@ -371,8 +371,8 @@ impl<R> ClientTurn<'_, R> {
             }
             asked.answered.add(position, is_whole);
             let ways = &self.client.ways;
-            let has_quorum = asked.reply.is_some()
-                && is_agreed(self.copies, |node| asked.answered.of(position_of(ways, node)?));
+            let has_quorum =
+                asked.reply.is_some() && is_agreed(self.copies, |node| asked.answered.of(position_of(ways, node)?));
             let has_all = asked.answered.count() == ways.len();
             let is_answered = if has_quorum { self.advance(id) } else { asked.reply.is_none() };
             if is_answered && has_all {
@@ -475,7 +475,8 @@ impl<R> ClientTurn<'_, R> {
             let Some(asked) = self.remove(id) else { continue };
             if asked.reply.is_none() && matches!(asked.request, StateRequest::Save(_)) {
                 let ways = self.client.ways.iter_mut().enumerate();
-                ways.filter(|(position, _)| asked.answered.of(*position).is_none()).for_each(|(_, way)| way.missed += 1);
+                ways.filter(|(position, _)| asked.answered.of(*position).is_none())
+                    .for_each(|(_, way)| way.missed += 1);
             }
             let hosts = self.copies.now.len().max(self.copies.next.len());
             let incomplete = asked.answered.incomplete();

@@ -70,8 +70,9 @@ impl StoreHealth {
             may_lose = may_lose.min(spare(&copies.next, ReplicaHealth::is_healthy));
         }
         let writable = replicas.iter().filter(|replica| replica.takes_saves());
-        let is_available =
-            is_agreed(copies, |node| writable.clone().find(|replica| replica.node == node).map(|replica| replica.is_complete));
+        let is_available = is_agreed(copies, |node| {
+            writable.clone().find(|replica| replica.node == node).map(|replica| replica.is_complete)
+        });
         let is_source = |replica: &ReplicaHealth| {
             replica.report.as_ref().is_some_and(|report| report.number != 0 && report.condition.is_intact())
         };

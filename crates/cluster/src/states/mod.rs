@@ -5,7 +5,7 @@
 //! - **Saving** ([`StateClient`]). The state goes to every replica and is committed once a majority has it on disk. A replica refuses
 //!   epochs below the highest one that it has seen ([`CopyRecord`]).
 //! - **Loading.** A majority promises to refuse all lower epochs and returns its last save. The newest of these is saved again under
-//!   the new epoch before the actor starts.
+//!   the new epoch before the actor starts. The first holder of a name only reads a majority, and writes nothing if that has no save.
 //!
 //! The replica set ([`StateCopies`]) has a number that every request carries, and answers count only under one number.
 //!

@@ -2,7 +2,7 @@
 
 use super::{
     ActorRecord, Controller, CreationReply, NameLookups, Placement, StopCause, Supervisor, name_host::NameHost,
-    placer::HostRequest, starter::Starter, troupes::TroupeEvent,
+    placer::HostRequest, record::Fencing, starter::Starter, troupes::TroupeEvent,
 };
 use odeon_cluster::{
     directory::{Answer, Claim, Command, Denied, Directory},
@@ -123,8 +123,9 @@ impl Controller {
             }
             NameAction::Offer { to, adoption } => self.offers.add(&self.effects, to, adoption),
             NameAction::Claim(bid) => self.find_worker_and_claim(bid),
-            NameAction::Start { bid, seat, epoch } => {
-                let record = ActorRecord::named(&bid, epoch, seat.worker);
+            NameAction::Start { bid, seat, epoch, is_first } => {
+                let fencing = if is_first { Fencing::Needless } else { Fencing::Usual };
+                let record = ActorRecord { fencing, ..ActorRecord::named(&bid, epoch, seat.worker) };
                 match record.policy.troupe {
                     Some(_) => self.start_named_troupe(&bid.name, seat.serial, record),
                     None => Starter::of(self).start(seat.serial, record, seat.spare_epochs),
@@ -205,7 +206,7 @@ impl Controller {
         };
         if planted::is(Fault::ClaimAfterStart) {
             let epoch = convention.directory(Directory::epoch) + 1;
-            self.on_name(NameEvent::Claimed { bid, seat, answer: Ok(Answer::Granted { epoch }) });
+            self.on_name(NameEvent::Claimed { bid, seat, answer: Ok(Answer::Granted { epoch, is_first: false }) });
             return self.effects.propose(Command::Claim(claim), Box::new(|_, _| {}));
         }
         self.parts.router.hold(serial);

@@ -31,6 +31,17 @@ pub(super) struct ActorRecord {
     pub(super) is_deleted: bool,
     /// The times of its restarts after failures. For a named actor, these are tracked with the name instead.
     pub(super) restarts: Vec<Time>,
+    pub(super) fencing: Fencing,
+}
+
+/// Whether the load of an actor's state has to fence earlier instances, which takes two syncs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Fencing {
+    Usual,
+    /// The actor has the first grant of its name, and has not asked for its state yet.
+    Needless,
+    /// The actor has only read the store, which may therefore have no record of it.
+    Skipped,
 }
 
 impl ActorRecord {
@@ -61,6 +72,7 @@ impl ActorRecord {
             unfit: None,
             is_deleted: false,
             restarts: Vec::new(),
+            fencing: Fencing::Usual,
         }
     }
 

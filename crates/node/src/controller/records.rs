@@ -161,6 +161,7 @@ mod tests {
             unfit: None,
             is_deleted: false,
             restarts: Vec::new(),
+            fencing: crate::controller::record::Fencing::Usual,
         }
     }
 

@@ -1,6 +1,8 @@
 //! Saves and loads the states of this host's durable actors. Only the holder of a name may access its state.
 
-use super::{Controller, Effects, Parts, Records, deployments::LoadCheck, enqueue, processes::ProcessTable};
+use super::{
+    Controller, Effects, Parts, Records, deployments::LoadCheck, enqueue, processes::ProcessTable, record::Fencing,
+};
 use odeon_cluster::states::{StateOutcome, StateRequest, StateSave};
 use odeon_protocol::{
     WorkerId,
@@ -32,7 +34,7 @@ pub(super) struct StateLoad {
 pub(super) struct StateRequests<'a> {
     parts: &'a Parts,
     effects: &'a Effects,
-    records: &'a Records,
+    records: &'a mut Records,
     processes: &'a mut ProcessTable,
 }
 
@@ -41,13 +43,19 @@ impl<'a> StateRequests<'a> {
         Self {
             parts: &controller.parts,
             effects: &controller.effects,
-            records: &controller.records,
+            records: &mut controller.records,
             processes: &mut controller.processes,
         }
     }
 
     fn check_load(&self, load: &StateLoad) -> Result<(), Refusal> {
         self.processes.check_load(self.records, load.process, &load.name, load.epoch)
+    }
+
+    /// Returns the fencing of the actor that holds a name under this epoch.
+    fn fencing(&mut self, name: &str, epoch: u64) -> Option<&mut Fencing> {
+        let serial = *self.records.of_name(name).find(|(_, record)| record.epoch == epoch)?.0;
+        Some(&mut self.records.get_mut(&serial)?.fencing)
     }
 
     pub(super) fn load(&mut self, load: StateLoad) {
@@ -65,7 +73,7 @@ impl<'a> StateRequests<'a> {
         let router = self.parts.router.clone();
         let events = self.effects.events.clone();
         let awaits_review = self.processes.gate.is_undecided(process);
-        let store_request = StateRequest::Load { name: load.name.clone(), epoch };
+        let name = load.name.clone();
         let hand_over = move |checked: Result<Option<StateBytes>, Refusal>| {
             let state = match checked {
                 Ok(state) => state,
@@ -92,7 +100,13 @@ impl<'a> StateRequests<'a> {
             (Ok(StateOutcome::Saved | StateOutcome::Read(_)), _) => hand_over(Ok(None)),
             (Err(why), _) => hand_over(Err(why)),
         };
-        self.parts.states.ask(store_request, Box::new(reply));
+        match self.fencing(&name, epoch).filter(|fencing| **fencing == Fencing::Needless) {
+            Some(fencing) => {
+                *fencing = Fencing::Skipped;
+                self.parts.states.load_first(name, epoch, Box::new(reply));
+            }
+            None => self.parts.states.ask(StateRequest::Load { name, epoch }, Box::new(reply)),
+        }
     }
 
     /// Repeats the load of a large state once its process can take it. Keeping such states until then could fill the agent's memory.
@@ -120,17 +134,35 @@ impl<'a> StateRequests<'a> {
     pub(super) fn save(&self, process: WorkerId, request: u64, save: StateSave) {
         match self.records.check_holder(process, &save.name, save.id.epoch) {
             Ok(()) => self.parts.states.save_for_worker(WorkerSave { process, request, save }),
-            Err(why) => self.parts.router.control(process, &FromAgent::StateSaved { requests: vec![request], result: Err(why) }),
+            Err(why) => {
+                self.parts.router.control(process, &FromAgent::StateSaved { requests: vec![request], result: Err(why) })
+            }
         }
     }
 
-    pub(super) fn pages(&self, process: WorkerId, request: u64, pages: PageRequest) {
+    pub(super) fn pages(&mut self, process: WorkerId, request: u64, pages: PageRequest) {
         let router = self.parts.router.clone();
         let reply = move |result| router.control(process, &FromAgent::Pages { request, result });
-        if let PageAction::Write { id, .. } = &pages.action
-            && let Err(why) = self.records.check_holder(process, &pages.owner, id.epoch)
-        {
-            return reply(Err(why));
+        if let PageAction::Write { id, .. } = &pages.action {
+            let epoch = id.epoch;
+            if let Err(why) = self.records.check_holder(process, &pages.owner, epoch) {
+                return reply(Err(why));
+            }
+            if self.fencing(&pages.owner, epoch).is_some_and(|fencing| *fencing == Fencing::Skipped) {
+                // Pages whose owner has no record would look like the remains of a lost state.
+                let load = StateRequest::Load { name: pages.owner.clone(), epoch };
+                let events = self.effects.events.clone();
+                let write = move |controller: &mut Controller| {
+                    let mut requests = StateRequests::of(controller);
+                    requests.fencing(&pages.owner, epoch).into_iter().for_each(|fencing| *fencing = Fencing::Usual);
+                    requests.pages(process, request, pages);
+                };
+                let loaded = move |outcome: Result<_, _>| match outcome {
+                    Ok(_) => enqueue(&events, write),
+                    Err(why) => reply(Err(why)),
+                };
+                return self.parts.states.ask(load, Box::new(loaded));
+            }
         }
         let answer = self.parts.states.clone().answer_pages(pages, None);
         tokio::spawn(boxed(async move { reply(answer.await) }));

@@ -75,7 +75,12 @@ pub(super) fn most() -> usize {
 }
 
 /// Serves until `stop` is cancelled, and then finishes the requests that are in flight.
-pub(super) async fn serve(listener: &TcpListener, pipeline: Arc<RequestPipeline>, threads: ConnectionThreads, stop: CancellationToken) {
+pub(super) async fn serve(
+    listener: &TcpListener,
+    pipeline: Arc<RequestPipeline>,
+    threads: ConnectionThreads,
+    stop: CancellationToken,
+) {
     let most = most();
     let room = Arc::new(Semaphore::new(most));
     let mut surplus = Surplus::default();
@@ -203,7 +208,9 @@ mod tests {
         let address = listener.local_addr().unwrap();
         let routes = axum::Router::new().route("/healthz", axum::routing::get(|| async { "alive" }));
         let pipeline = RequestPipeline::new(Arc::default(), Arc::default(), routes.into());
-        tokio::spawn(async move { serve(&listener, Arc::new(pipeline), ConnectionThreads::current(), CancellationToken::new()).await });
+        tokio::spawn(async move {
+            serve(&listener, Arc::new(pipeline), ConnectionThreads::current(), CancellationToken::new()).await
+        });
         let request = async |path: &str| {
             let mut stream = TcpStream::connect(address).await.unwrap();
             stream.write_all(format!("GET {path} HTTP/1.1\r\nHost: localhost\r\n\r\n").as_bytes()).await.unwrap();

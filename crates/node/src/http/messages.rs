@@ -60,7 +60,8 @@ impl MessageRoute {
     fn parse(self, head: &Parts) -> Result<(Cow<'_, str>, MessageQuery), HttpError> {
         let rest = head.uri.path().strip_prefix(self.prefix()).ok_or_else(no_such_page)?;
         let path = percent_decode_str(rest).decode_utf8().map_err(|_| unparsable_uri())?;
-        let query = head.uri.query().map(|_| Query::try_from_uri(&head.uri)).transpose().map_err(|_| unparsable_uri())?;
+        let query =
+            head.uri.query().map(|_| Query::try_from_uri(&head.uri)).transpose().map_err(|_| unparsable_uri())?;
         let query = query.map_or_else(MessageQuery::default, |Query(query)| query);
         Ok((path, query))
     }
@@ -129,7 +130,8 @@ fn split<'a>(shared: &HttpState, path: &'a str, query: &MessageQuery) -> Result<
         let text = format!("{message} is internal to Odeon, so it cannot be sent over HTTP");
         return Err(HttpError::new(StatusCode::UNPROCESSABLE_ENTITY, "unsupported", text));
     }
-    let target = address(shared.convention.directory(|directory| directory.stored_name(target)).as_deref().unwrap_or(target))?;
+    let target =
+        address(shared.convention.directory(|directory| directory.stored_name(target)).as_deref().unwrap_or(target))?;
     let may_create = query.create.is_none() || switch("create", query.create.as_deref())?;
     Ok((if may_create { target } else { target.existing() }, message))
 }

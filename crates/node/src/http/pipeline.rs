@@ -75,7 +75,13 @@ pub(super) struct RequestPipeline {
 impl RequestPipeline {
     /// Must be called on the agent's main runtime.
     pub(super) fn new(rules: Arc<AccessRules>, metrics: Arc<Metrics>, routes: Routes) -> Self {
-        Self { rules, bodies: BodyBudget::new(), metrics, routes: Arc::new(routes), main_runtime: runtime::Handle::current() }
+        Self {
+            rules,
+            bodies: BodyBudget::new(),
+            metrics,
+            routes: Arc::new(routes),
+            main_runtime: runtime::Handle::current(),
+        }
     }
 
     /// Checks the access, reads the whole body with a timeout, and then runs the handler.

@@ -68,7 +68,13 @@ impl HttpPort {
         self.serve(routes.into(), Arc::default(), ConnectionThreads::current(), stop).await;
     }
 
-    pub(super) async fn serve(&self, routes: Routes, metrics: Arc<Metrics>, threads: ConnectionThreads, stop: CancellationToken) {
+    pub(super) async fn serve(
+        &self,
+        routes: Routes,
+        metrics: Arc<Metrics>,
+        threads: ConnectionThreads,
+        stop: CancellationToken,
+    ) {
         let reload = async {
             loop {
                 sleep(RELOAD_INTERVAL).await;

@@ -226,7 +226,7 @@ fn one_host_keeps_its_directory_over_a_restart() {
     log();
     let host = Host::form("one");
     host.ready();
-    assert!(matches!(host.claim("test.type/a"), Answer::Granted { epoch: 1 }));
+    assert!(matches!(host.claim("test.type/a"), Answer::Granted { epoch: 1, .. }));
     assert!(host.handle.lease().borrow().pause_at > now());
     let token = host.token(Role::Member);
     assert!(token.starts_with("odeon1-member-"));
@@ -243,7 +243,7 @@ fn one_host_keeps_its_directory_over_a_restart() {
     assert_eq!((status.leader.as_deref(), status.hosts, status.names, status.failover), (Some("one"), 1, 1, false));
     // The previous incarnation held the name, and no other host has started it yet.
     assert_eq!(host.state("test.type/a").map(|(_, node)| node), Some(me));
-    assert!(matches!(host.claim("test.type/b"), Answer::Granted { epoch } if epoch >= 2));
+    assert!(matches!(host.claim("test.type/b"), Answer::Granted { epoch, .. } if epoch >= 2));
 }
 
 #[test]

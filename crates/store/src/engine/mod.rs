@@ -110,7 +110,18 @@ impl Engine {
         // A healthy file can be several times the size of its states.
         let peak_bytes = totals.stored_bytes().max(medium.size().unwrap_or(0) / 4);
         let checkpoints = Checkpoints::new(medium);
-        Ok(Self { medium: medium.clone(), file: Some(file), layers, log, logged_bytes: 0, checkpoints, meta, totals, peak_bytes, loss })
+        Ok(Self {
+            medium: medium.clone(),
+            file: Some(file),
+            layers,
+            log,
+            logged_bytes: 0,
+            checkpoints,
+            meta,
+            totals,
+            peak_bytes,
+            loss,
+        })
     }
 
     pub(crate) const fn mark(&self) -> ReplicaMark {

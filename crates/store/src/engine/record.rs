@@ -47,7 +47,8 @@ pub(super) struct Entry {
 
 impl Entry {
     pub(super) fn of_save(save: &StateSave, type_name: Arc<str>, promised: u64) -> Self {
-        let large = save.state.as_ref().filter(|state| state.0.len() > INLINE_BYTES_MAX && !is_placeholder(&state.0)).cloned();
+        let large =
+            save.state.as_ref().filter(|state| state.0.len() > INLINE_BYTES_MAX && !is_placeholder(&state.0)).cloned();
         let body = match (&save.state, &large) {
             (None, _) => Body::Deleted,
             (Some(state), None) => Body::Inline(state.clone()),

@@ -125,7 +125,7 @@ impl StateKeeper {
     ) -> Result<u64, Refusal> {
         let command = ReplicaCommand::ReserveEpoch { name: name.clone(), declaration };
         match self.convention.propose(Command::Replicas(command)).await? {
-            Answer::Granted { epoch } => Ok(epoch),
+            Answer::Granted { epoch, .. } => Ok(epoch),
             other => Err(Refusal::new(Reason::Protocol, format!("{name}: no epoch was reserved: {other:?}"))),
         }
     }

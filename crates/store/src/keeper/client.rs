@@ -3,7 +3,10 @@
 //! The client runs on the router's thread, where saves arrive and where batches leave, so that a small save wakes no other thread until it
 //! reaches a disk. It receives a [`StoreView`], instead of locking the name directory for every batch.
 
-use super::{StateKeeper, batches::{Batch, Batches}};
+use super::{
+    StateKeeper,
+    batches::{Batch, Batches},
+};
 use crate::StoreMetrics;
 use odeon_cluster::states::{
     ClientAction, ClientEvent, ReplicaRequest, StateClient, StateCopies, StateOutcome, StateRequest,
@@ -128,7 +131,9 @@ impl ClientDriver {
                 return messages.close();
             }
             if timer_at.is_none() || !self.client.is_busy() {
-                self.metrics.states_waiting_seconds.set(self.client.oldest().map_or(0, |since| now.since(since).as_secs()));
+                self.metrics
+                    .states_waiting_seconds
+                    .set(self.client.oldest().map_or(0, |since| now.since(since).as_secs()));
             }
             let due = self.client.due().into_iter().fold(now + POLL_INTERVAL, Time::min);
             if (self.client.is_busy() || self.batches.is_busy()) && timer_at.is_none_or(|at| due < at) {

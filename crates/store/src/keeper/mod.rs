@@ -28,7 +28,7 @@ use crate::{
 use client::{ClientDriver, ClientMessage, Requester, StateReplyTo, StoreView};
 use odeon_cluster::{
     directory::Role,
-    states::{ClientEvent, StateRequest},
+    states::{ClientEvent, StateOutcome, StateRequest},
 };
 use odeon_convention::ConventionHandle;
 use odeon_protocol::{
@@ -192,6 +192,25 @@ impl StateKeeper {
             return reply(Err(Refusal { reason: Reason::NoQuorum, text: replica::AWAITS_IMPORT.to_owned() }));
         }
         self.asked.push(ClientMessage::Event(ClientEvent::Ask { request, reply: Requester::Agent(reply) }));
+    }
+
+    /// Loads a state for the first holder of a name. It has no earlier instance to fence, so nothing is written unless a state is found.
+    ///
+    /// The store is still read, because it can have states that the name directory has never seen, for example after a recovery.
+    pub fn load_first(&self, name: Arc<str>, epoch: u64, reply: StateReplyTo) {
+        let load = StateRequest::Load { name: name.clone(), epoch };
+        if self.awaits_import() {
+            return self.ask(load, reply);
+        }
+        let asked = self.asked.clone();
+        let was_read = move |outcome| match outcome {
+            Ok(StateOutcome::Read(None)) => reply(Ok(StateOutcome::Loaded(None))),
+            Ok(_) => {
+                asked.push(ClientMessage::Event(ClientEvent::Ask { request: load, reply: Requester::Agent(reply) }))
+            }
+            Err(why) => reply(Err(why)),
+        };
+        self.ask(StateRequest::Read { name }, Box::new(was_read));
     }
 
     /// Saves a state, and sends the result to the worker.

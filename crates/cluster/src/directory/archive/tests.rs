@@ -12,7 +12,7 @@ const NAME: &str = "poll.question/key";
 
 fn granted(directory: &mut Directory, command: &Command) -> u64 {
     match directory.apply(command).answer {
-        Answer::Granted { epoch } => epoch,
+        Answer::Granted { epoch, .. } => epoch,
         other => panic!("{other:?}"),
     }
 }
@@ -31,7 +31,7 @@ fn a_grant_reserves_its_epochs_once_even_if_the_claim_is_repeated() {
     follower.follow(&applied.delta.unwrap()).unwrap();
     assert_eq!(follower, directory.without_secrets());
     let first = granted(&mut directory, &command);
-    assert_eq!(applied.answer, Answer::Granted { epoch: first });
+    assert_eq!(applied.answer, Answer::Granted { epoch: first, is_first: true });
     assert_eq!(granted(&mut directory, &claim(2, NAME, 1, first)), first + u64::from(EPOCHS_PER_GRANT));
 }
 

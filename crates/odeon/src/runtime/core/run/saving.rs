@@ -30,6 +30,9 @@ impl RunningCell<'_> {
         }
         self.start_workflow(saves);
         saves.look_for_idleness(self.task);
+        saves.end_step(self.head);
+        // SAFETY: this is the cell's runner (C-1), and nothing is parked.
+        saves.defer_placeholder(self.task, || unsafe { self.task.state() });
         self.save_if_due();
         saves.fatal_error().map_or(Ok(()), |error| Err(Box::new(error)))
     }

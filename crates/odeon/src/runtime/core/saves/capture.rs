@@ -43,6 +43,7 @@ impl ActorSaves {
         let mut state = self.lock();
         let version = state.machine.version();
         state.finished = version;
+        state.machine.end_deferral();
         self.is_in_slow_step.store(true, Ordering::Relaxed);
         if !state.machine.needs_save(version) || state.capture.as_ref().is_some_and(|old| old.version == version) {
             return;

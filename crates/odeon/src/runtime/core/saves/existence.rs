@@ -1,11 +1,20 @@
 //! Decides whether an actor that a message has started by its key comes to exist (SV-10).
 
-use super::{ActorSaves, SAVE_DUE};
-use crate::runtime::core::cell::{self, AnyCell};
-use std::sync::{
-    Arc,
-    atomic::{AtomicU8, Ordering},
+use super::{ActorSaves, SAVE_DUE, alarm, check_size};
+use crate::{
+    error::Result,
+    runtime::core::cell::{self, AnyCell},
 };
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicU8, Ordering},
+    },
+    time::Duration,
+};
+
+/// How long the placeholder of a new actor waits for the message that has started it.
+const PLACEHOLDER_DELAY: Duration = Duration::from_millis(50);
 
 /// No handler has run, and nothing was stored.
 const NEW: u8 = 0;
@@ -17,7 +26,7 @@ const HIDDEN: u8 = 2;
 const UNWANTED: u8 = 3;
 /// A handler is running after such messages.
 const TRYING_AGAIN: u8 = 4;
-/// The same as `NEW`, but this instance has saved a placeholder.
+/// The same as `NEW`, but this instance has saved a placeholder or is about to.
 const WAITING: u8 = 5;
 /// This is final.
 const EXISTS: u8 = 6;
@@ -113,6 +122,26 @@ impl ActorSaves {
         if self.existence.begin_handler() {
             self.replace_placeholder();
         }
+    }
+
+    /// Lets the placeholder of a new actor wait briefly. The first message then usually replaces it, which saves a sync.
+    ///
+    /// `write` is only called to check the initial state, because one that cannot be saved has to fail the start.
+    pub(crate) fn defer_placeholder(&self, cell: &Arc<dyn AnyCell>, write: impl FnOnce() -> Result<Vec<u8>>) {
+        let may_wait = self.policy.always && self.existence.get() == NEW && !self.has_sends();
+        if !may_wait
+            || write().and_then(|state| check_size(cell.head(), &state)).is_err()
+            || !self.lock().machine.defer()
+        {
+            return;
+        }
+        self.existence.change(NEW, WAITING);
+        alarm::call_after(cell, PLACEHOLDER_DELAY, |cell| {
+            if let Some(saves) = &cell.head().saves {
+                saves.lock().machine.end_deferral();
+                saves.resume(cell);
+            }
+        });
     }
 
     /// Records that the actor exists, whatever becomes of its messages.

@@ -43,6 +43,8 @@ enum Phase {
     Clean,
     /// There are uncommitted changes, and no save is in flight.
     Dirty { is_due: bool },
+    /// The actor is new, and its first save waits for a change.
+    Deferred,
     /// The latest save is in flight. The actor may have changed since it began.
     Saving { save: Save, is_retry: bool },
     /// The store refused the latest save.
@@ -119,7 +121,7 @@ impl SaveMachine {
     /// Records that code has begun to run that may change the actor.
     pub(super) const fn change(&mut self) {
         self.version.0 += 1;
-        if matches!(self.phase, Phase::Clean | Phase::Unsavable) {
+        if matches!(self.phase, Phase::Clean | Phase::Unsavable | Phase::Deferred) {
             self.phase = Phase::Dirty { is_due: self.policy.always };
         }
     }
@@ -127,8 +129,24 @@ impl SaveMachine {
     /// Makes the save of the changes so far due at once.
     pub(super) const fn make_save_due(&mut self) {
         self.urgent = self.version;
+        self.end_deferral();
         if let Phase::Dirty { is_due } = &mut self.phase {
             *is_due = true;
+        }
+    }
+
+    /// Lets the first save wait for the next change, or for [`Self::end_deferral`]. Returns whether that save was due.
+    pub(super) fn defer(&mut self) -> bool {
+        let is_due = self.number == 0 && self.phase == Phase::Dirty { is_due: true };
+        if is_due {
+            self.phase = Phase::Deferred;
+        }
+        is_due
+    }
+
+    pub(super) const fn end_deferral(&mut self) {
+        if matches!(self.phase, Phase::Deferred) {
+            self.phase = Phase::Dirty { is_due: true };
         }
     }
 
@@ -138,9 +156,12 @@ impl SaveMachine {
             Phase::Dirty { is_due: true } | Phase::Failed { is_due: true } => Step::Save,
             Phase::Dirty { is_due: false } => self.set_timer(self.policy.within),
             Phase::Failed { is_due: false } => self.set_timer(RETRY),
-            Phase::Clean | Phase::Saving { .. } | Phase::Unsavable | Phase::Closing { .. } | Phase::Ended => {
-                Step::Nothing
-            }
+            Phase::Clean
+            | Phase::Deferred
+            | Phase::Saving { .. }
+            | Phase::Unsavable
+            | Phase::Closing { .. }
+            | Phase::Ended => Step::Nothing,
         }
     }
 
