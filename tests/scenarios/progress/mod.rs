@@ -1,6 +1,7 @@
-//! Accepted work finishes or is reported. `.ci/long progress` runs the tests in `rates` and `slow_disks`.
+//! Accepted work finishes or is reported. `.ci/long progress` runs the tests in `floods`, `rates` and `slow_disks`.
 
 mod crashes;
+mod floods;
 pub(crate) mod incidents;
 mod operations;
 mod rates;
