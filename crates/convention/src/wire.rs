@@ -173,6 +173,16 @@ pub(crate) struct Leadership {
     pub(crate) voters: Vec<NodeId>,
     /// The standbys, which follow the log so that they can replace a lost voter.
     pub(crate) stand_bys: Vec<NodeId>,
+    /// The log entry that set the voters and the standbys. A standby that is catching up knows the current leader, but old voters.
+    pub(crate) members_since: LogPosition,
+}
+
+/// The position of a log entry. Later positions compare as greater, also across recoveries.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) struct LogPosition {
+    pub(crate) recovery: u64,
+    pub(crate) term: u64,
+    pub(crate) index: u64,
 }
 
 /// One message of the change stream.

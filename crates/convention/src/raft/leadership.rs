@@ -4,7 +4,7 @@
 use crate::{
     raft::{confirm::Confirmations, group::RaftGroup},
     storage::TypeConfig,
-    wire::Leadership,
+    wire::{Leadership, LogPosition},
 };
 use odeon_protocol::{NodeId, Time};
 use openraft::{RaftMetrics, rt::WatchReceiver};
@@ -77,7 +77,9 @@ impl LeadershipView {
         let membership = now.membership_config.membership();
         let voters = membership.voter_ids().map(NodeId).collect();
         let stand_bys = membership.non_write_voter_ids().map(NodeId).collect();
-        Leadership { term: now.current_term, leader: now.current_leader.map(NodeId), voters, stand_bys }
+        let (term, index) = now.membership_config.log_id().map_or((0, 0), |id| (id.leader_id.term, id.index));
+        let members_since = LogPosition { recovery: group.log.recovery(), term, index };
+        Leadership { term: now.current_term, leader: now.current_leader.map(NodeId), voters, stand_bys, members_since }
     }
 
     /// Records the leader that another agent reported. `None` starts a search, and means that the agent knew no leader or that the known
@@ -105,7 +107,7 @@ impl LeadershipView {
     /// Returns this agent's best knowledge of the leader and the voters.
     pub(crate) fn known(&self) -> Leadership {
         let log = self.leadership_by_log();
-        if log.voters.is_empty() || self.prefers_reports() { self.heard.lock().1.clone() } else { log }
+        if log.voters.is_empty() || self.prefers_reports() { completed(self.heard.lock().1.clone(), log) } else { log }
     }
 
     /// Waits until the leader or the term changes. Never returns on an agent without a log.
@@ -160,7 +162,7 @@ impl LeadershipView {
 
     /// Returns whether this agent no longer receives the log, and other agents report that it is not a voter.
     pub(crate) fn is_dropped(&self) -> bool {
-        self.prefers_reports() && !self.heard.lock().1.voters.contains(&self.me)
+        self.prefers_reports() && !self.known().voters.contains(&self.me)
     }
 
     /// Returns whether this agent is the leader and is able to act as one.
@@ -189,10 +191,16 @@ impl LeadershipView {
     }
 }
 
-/// Returns whether a new report replaces the known one. A report that names a leader wins, and then the higher term. The term alone is not
-/// enough, because a voter that was removed while offline keeps raising its term without knowing a leader.
+/// Returns the report, with the voters and standbys of the local log if those are newer.
+fn completed(report: Leadership, log: Leadership) -> Leadership {
+    let is_log_newer = !log.voters.is_empty() && log.members_since > report.members_since;
+    if is_log_newer { Leadership { term: report.term, leader: report.leader, ..log } } else { report }
+}
+
+/// Returns whether a new report replaces the known one. A report that names a leader wins, then the higher term, and then the newer voters.
+/// The term alone is not enough, because a voter that was removed while offline keeps raising its term without knowing a leader.
 fn supersedes(says: &Leadership, known: &Leadership) -> bool {
-    let order = |of: &Leadership| (of.leader.is_some(), of.term);
+    let order = |of: &Leadership| (of.leader.is_some(), of.term, of.members_since);
     order(says) > order(known) || order(says) == order(known) && says.leader.is_some()
 }
 
@@ -210,5 +218,25 @@ mod tests {
         assert!(supersedes(&of(18, Some(2)), &of(17, Some(1))) && !supersedes(&of(16, Some(3)), &of(17, Some(1))));
         assert!(supersedes(&of(17, Some(1)), &of(17, Some(1))), "a repeated report refreshes the known one");
         assert!(supersedes(&of(2, None), &of(1, None)) && !supersedes(&of(2, None), &of(2, None)));
+    }
+
+    fn with_voter(voter: u64, recovery: u64, index: u64) -> Leadership {
+        let members_since = LogPosition { recovery, term: 1, index };
+        Leadership { term: 3, leader: Some(NodeId(2)), voters: vec![NodeId(voter)], stand_bys: vec![], members_since }
+    }
+
+    #[test]
+    fn the_old_voters_of_a_standby_that_is_catching_up_replace_no_newer_ones() {
+        let (old, new) = (with_voter(1, 0, 0), with_voter(2, 0, 184));
+        assert!(supersedes(&new, &old) && !supersedes(&old, &new));
+        let deposed = Leadership { term: 7, leader: None, ..new.clone() };
+        assert_eq!(completed(old, deposed), new);
+    }
+
+    #[test]
+    fn reported_voters_replace_those_of_an_older_log() {
+        for reported in [with_voter(1, 0, 185), with_voter(1, 1, 0)] {
+            assert_eq!(completed(reported.clone(), with_voter(2, 0, 184)), reported);
+        }
     }
 }
