@@ -18,7 +18,8 @@ use crate::{
 };
 use odeon_protocol::frame::Codec;
 use std::{
-    collections::VecDeque,
+    collections::BTreeMap,
+    iter,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering},
@@ -71,10 +72,11 @@ impl Mailbox {
 
 /// The senders that wait for capacity, oldest first.
 ///
-/// Keys are unique in the process, because a sender may retry at another cell with the key that it got from the last one.
+/// Keys are unique in the process, because a sender may retry at another cell with the key that it got from the last one. They
+/// increase, so they also give the order. Many thousands can wait, and the mailbox's spin lock leaves no time to search through them.
 #[derive(Default)]
 pub(crate) struct Waiters {
-    list: VecDeque<(u64, Waker)>,
+    by_key: BTreeMap<u64, Waker>,
 }
 
 static NEXT_KEY: AtomicU64 = AtomicU64::new(0);
@@ -82,25 +84,18 @@ static NEXT_KEY: AtomicU64 = AtomicU64::new(0);
 impl Waiters {
     /// Adds a waker, or replaces that of `key`. Returns the key.
     fn register(&mut self, key: Option<u64>, waker: &Waker) -> u64 {
-        if let Some(key) = key
-            && let Some(entry) = self.list.iter_mut().find(|entry| entry.0 == key)
-        {
-            entry.1.clone_from(waker);
-            return key;
-        }
         let key = key.unwrap_or_else(|| NEXT_KEY.fetch_add(1, Ordering::Relaxed));
-        self.list.push_back((key, waker.clone()));
+        self.by_key.insert(key, waker.clone());
         key
     }
 
     /// Removes and returns the first `count` senders.
     pub(crate) fn take(&mut self, count: usize) -> Vec<(u64, Waker)> {
-        let count = count.min(self.list.len());
-        self.list.drain(..count).collect()
+        iter::from_fn(|| self.by_key.pop_first()).take(count).collect()
     }
 
     pub(crate) fn len(&self) -> usize {
-        self.list.len()
+        self.by_key.len()
     }
 }
 
@@ -225,7 +220,7 @@ fn fit(head: &Head, envelope: &mut Envelope) -> Result<(), Error> {
 pub(crate) fn forget_waiter(cell: &Arc<dyn AnyCell>, key: u64) {
     let mut inbox = cell.head().inbox.lock();
     if let Some(waiters) = &mut inbox.waiters {
-        waiters.list.retain(|entry| entry.0 != key);
+        waiters.by_key.remove(&key);
     }
 }
 
@@ -254,4 +249,19 @@ pub(crate) fn signal(cell: &Arc<dyn AnyCell>, bits: u8) {
     }
     drop(inbox);
     scheduler::schedule(cell.clone());
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_sender_that_waits_again_keeps_its_place() {
+        let mut waiters = Waiters::default();
+        let keys = [(); 3].map(|()| waiters.register(None, Waker::noop()));
+        let (woken, _) = waiters.take(1).remove(0);
+        waiters.register(Some(woken), Waker::noop());
+        waiters.register(Some(keys[1]), Waker::noop());
+        assert_eq!(Vec::from_iter(waiters.take(usize::MAX).into_iter().map(|(key, _)| key)), keys);
+    }
 }
