@@ -227,7 +227,8 @@ mod tests {
 
     #[test]
     fn the_old_voters_of_a_standby_that_is_catching_up_replace_no_newer_ones() {
-        let (old, new) = (with_voter(1, 0, 0), with_voter(2, 0, 184));
+        let old = with_voter(1, 0, 0);
+        let new = with_voter(2, 0, 184);
         assert!(supersedes(&new, &old) && !supersedes(&old, &new));
         let deposed = Leadership { term: 7, leader: None, ..new.clone() };
         assert_eq!(completed(old, deposed), new);
