@@ -37,7 +37,7 @@ mod replica;
 pub use backend::StateCut;
 pub use engine::EngineError;
 pub use error::StoreError;
-pub use keeper::{Import, KnownName, OpenCuts, RowQuery, StateKeeper};
+pub use keeper::{Import, KnownName, OpenCuts, RowQuery, StateKeeper, StatePages};
 pub use metrics::{KeptStates, StoreMetrics};
 pub use odeon_protocol::api::{ReplicaStatus, StoreStatus};
 pub use postgres::{PostgresRestore, PostgresSnapshot, PostgresUrl, UrlError};

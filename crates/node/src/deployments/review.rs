@@ -228,13 +228,11 @@ impl Review {
 
     async fn check_removed_types(&self, directory: &Directory, plan: &mut Plan) -> Result<(), ReviewError> {
         let mut removed = RemovedTypes::new(directory, &self.name, &self.new.types);
-        let mut after = None;
-        let mut has_more = removed.needs_states() && !self.duty.terms.force;
-        while has_more {
-            let (states, next) = self.states.page(after, false).await.map_err(ReviewError::StatesUnreadable)?;
-            states.iter().for_each(|listed| removed.check_state(&listed.save));
-            has_more = next.is_some();
-            after = next;
+        if removed.needs_states() && !self.duty.terms.force {
+            let mut pages = self.states.all_pages(false);
+            while let Some(states) = pages.next().await.map_err(ReviewError::StatesUnreadable)? {
+                states.iter().for_each(|listed| removed.check_state(&listed.save));
+            }
         }
         removed.finish(plan);
         Ok(())
@@ -255,11 +253,10 @@ impl Review {
         let total = replicas.iter().map(|replica| replica.states).max();
         let trials =
             StateTrials { router: self.router.clone(), questions: self.questions.clone(), worker: self.new.worker };
-        let mut after = None;
+        let mut pages = self.states.all_pages(true);
         let mut count = 0;
         let mut reported = Instant::now() - PROGRESS_INTERVAL;
-        loop {
-            let (states, next) = self.states.page(after, true).await.map_err(ReviewError::StatesUnreadable)?;
+        while let Some(states) = pages.next().await.map_err(ReviewError::StatesUnreadable)? {
             check_page(&self.states, &states, |save, state| scan.check_state(&save.name, &save.type_name, state))
                 .await
                 .map_err(ReviewError::StatesUnreadable)?;
@@ -274,7 +271,6 @@ impl Review {
                     scan.check_tables(&pages, state).await.map_err(ReviewError::StatesUnreadable)?;
                 }
             }
-            after = next;
             count += states.len() as u64;
             let is_running = |directory: &Directory| {
                 directory
@@ -282,14 +278,15 @@ impl Review {
                     .get(&self.name)
                     .is_some_and(|record| record.attempts == self.duty.attempt && record.rollout.is_some())
             };
-            if after.is_none() || !self.convention.directory(is_running) {
-                return Ok(scan);
+            if !self.convention.directory(is_running) {
+                break;
             }
             if reported.elapsed() >= PROGRESS_INTERVAL {
                 self.state.lock().progress = Some(progress(count, total));
                 reported = Instant::now();
             }
         }
+        Ok(scan)
     }
 
     async fn schema(&self, worker: &Reviewed, within: Duration) -> Option<Arc<WorkerSchema>> {

@@ -99,11 +99,12 @@ impl WorkerReview {
 
     async fn scan<'a>(&self, changed: &'a ChangedTypes) -> Result<StartReview<'a>, Refusal> {
         let mut review = changed.review();
-        let mut after = None;
         let states = &self.cluster.states;
-        let mut has_more = changed.needs_states() && !states.is_unused();
-        while has_more {
-            let (page, next) = states.page(after, true).await?;
+        if !changed.needs_states() || states.is_unused() {
+            return Ok(review);
+        }
+        let mut pages = states.all_pages(true);
+        while let Some(page) = pages.next().await? {
             // A load stores the old bytes again, as save 0 of its epoch.
             let epoch = |save: &StateSave| if save.id.number == 0 { 0 } else { save.id.epoch };
             check_page(states, &page, |save, state| {
@@ -119,8 +120,6 @@ impl WorkerReview {
                     review.check_tables(&pages, state).await?;
                 }
             }
-            has_more = next.is_some();
-            after = next;
         }
         Ok(review)
     }

@@ -76,7 +76,7 @@ impl StateKeeper {
     }
 
     /// Returns the states after a name, and the name after which the next page begins. `whole` includes their bytes.
-    pub async fn page(
+    pub(super) async fn page(
         &self,
         after: Option<Arc<str>>,
         whole: bool,

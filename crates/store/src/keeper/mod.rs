@@ -11,12 +11,14 @@ mod losses;
 mod pages;
 mod reload;
 mod rows;
+mod scan;
 mod sweeper;
 
 pub use archive::KnownName;
 pub use cuts::OpenCuts;
 pub use import::Import;
 pub use rows::RowQuery;
+pub use scan::StatePages;
 
 use crate::{
     PostgresUrl, StateCut, StoreError, StoreMetrics, StoreStatus,
