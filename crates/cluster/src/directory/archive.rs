@@ -1,6 +1,7 @@
 //! Removes the records of dormant actors, so that they exist only in the state store. See [`crate::tiers`].
 
 use super::{Change, Decision, Directory, NameRecord, NameState, Proven};
+use odeon_protocol::limits::NAMES_MAX;
 use std::{ops::Bound, sync::Arc};
 
 impl Directory {
@@ -10,11 +11,21 @@ impl Directory {
         self.state.has_archive
     }
 
-    /// Returns the number of dormant records.
-    #[must_use]
-    pub fn dormant_count(&self) -> usize {
+    fn dormant_count(&self) -> usize {
         let held: usize = self.held.values().map(imbl::OrdSet::len).sum();
         self.state.names.len().saturating_sub(held + self.unplaced.len())
+    }
+
+    /// Returns how many dormant records should be archived now.
+    ///
+    /// A rollout makes most actors dormant at once, and archiving them would slow it down. So that waits while there is plenty of room.
+    #[must_use]
+    pub fn dormant_surplus(&self, dormant_max: usize) -> usize {
+        let has_rollout = self.state.deployments.values().any(|record| record.rollout.is_some());
+        if has_rollout && self.state.names.len() < NAMES_MAX / 2 {
+            return 0;
+        }
+        self.dormant_count().saturating_sub(dormant_max)
     }
 
     /// Returns the records after a name, in order.

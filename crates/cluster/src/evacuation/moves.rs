@@ -4,6 +4,7 @@
 //! - **MV-2.** An actor that has not ended in time is killed, and continues from its last save.
 //! - **MV-3.** An optional move never kills its actor, and gives way to any other move of that actor.
 //! - **MV-4.** An actor whose changes cannot be saved is not killed. Its move waits until they can.
+//! - **MV-5.** Releases begin after the other moves, so that a failing version is found before most actors have been disturbed.
 
 use super::SAVE_TIME;
 use odeon_protocol::{ExitCause, NodeId, Serial, Time, control::Signal, limits::MOVES_AT_ONCE};
@@ -22,7 +23,7 @@ const AVOIDED_FOR: Duration = Duration::from_secs(2);
 pub const BLOCKED_AFTER: Duration = Duration::from_secs(10);
 
 /// A release involves no other host and no start, so this many of them count as one move.
-const RELEASES_PER_MOVE: usize = 4;
+const RELEASES_PER_MOVE: usize = 16;
 
 /// How much an actor is disturbed to make it leave.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -101,12 +102,14 @@ struct RunningMove {
 /// All moves from one host.
 #[derive(Debug, Default)]
 pub struct Moves {
-    planned: BTreeMap<Serial, MovePlan>,
+    /// The first part of the key is whether the move is a release (MV-5).
+    planned: BTreeMap<(bool, Serial), MovePlan>,
     running: BTreeMap<Serial, RunningMove>,
     /// The total cost of the moves that may still begin before the next [`Self::follow`].
     room: usize,
     avoided: BTreeMap<NodeId, Time>,
     finished: u64,
+    restarts: u64,
 }
 
 impl Moves {
@@ -134,7 +137,25 @@ impl Moves {
     /// Returns whether this actor's move is planned or running.
     #[must_use]
     pub fn has(&self, serial: Serial) -> bool {
-        self.planned.contains_key(&serial) || self.running.contains_key(&serial)
+        self.kind_of(serial).is_some()
+    }
+
+    /// Returns the kind of this actor's planned or running move.
+    #[must_use]
+    pub fn kind_of(&self, serial: Serial) -> Option<MoveKind> {
+        let planned = [false, true].into_iter().find_map(|is_release| self.planned.get(&(is_release, serial)));
+        planned.map(|plan| plan.kind).or_else(|| self.running.get(&serial).map(|running| running.departure.kind))
+    }
+
+    /// Records that a move has started its actor again on this host.
+    pub const fn restarted_here(&mut self) {
+        self.restarts += 1;
+    }
+
+    /// Returns how often that has happened.
+    #[must_use]
+    pub const fn restarts(&self) -> u64 {
+        self.restarts
     }
 
     /// Returns whether a move has waited for its actor's save for so long that the operator should be told (MV-4).
@@ -146,10 +167,9 @@ impl Moves {
     /// Plans moves. An actor that already has one keeps it, unless that one is optional.
     pub fn plan(&mut self, serials: impl IntoIterator<Item = Serial>, plan: MovePlan) {
         for serial in serials {
-            let running = || self.running.get(&serial).map(|running| running.departure.kind);
-            let known = self.planned.get(&serial).map(|planned| planned.kind).or_else(running);
-            if known.is_none_or(|known| known == MoveKind::Optional && plan.kind != MoveKind::Optional) {
-                self.planned.insert(serial, plan);
+            if self.kind_of(serial).is_none_or(|known| known == MoveKind::Optional && plan.kind != MoveKind::Optional) {
+                self.planned.remove(&(false, serial));
+                self.planned.insert((plan.kind == MoveKind::Release, serial), plan);
             }
         }
     }
@@ -190,7 +210,8 @@ impl Moves {
 
     /// Takes the next planned move if there is room. It is dropped unless the caller calls [`Self::begin`].
     pub fn take_planned(&mut self) -> Option<(Serial, MovePlan)> {
-        if self.room > 0 { self.planned.pop_first() } else { None }
+        let ((_, serial), plan) = self.planned.first_entry().filter(|_| self.room > 0)?.remove_entry();
+        Some((serial, plan))
     }
 
     /// Records that an actor has been signalled.
@@ -289,6 +310,18 @@ mod tests {
         assert_eq!([0, 0].map(|now| begin_all(&mut moves, second(now))), [MOVES_AT_ONCE, 0]);
         assert!(moves.stopping(Serial(0), second(0)) && !moves.stopping(Serial(999), second(0)));
         assert_eq!(begin_all(&mut moves, second(1)), MOVES_AT_ONCE - 1);
+    }
+
+    #[test]
+    fn releases_follow_the_other_moves_and_replace_optional_ones() {
+        let mut moves = Moves::default();
+        let plan = |kind| MovePlan { to: None, within: Duration::ZERO, kind };
+        moves.plan([Serial(1)], plan(MoveKind::Optional));
+        moves.plan([1, 2].map(Serial), plan(MoveKind::Release));
+        moves.plan([2, 3].map(Serial), plan(MoveKind::Required));
+        moves.follow(Time::ZERO, |_, _| MoveProgress::Running);
+        let order = Vec::from_iter(std::iter::from_fn(|| moves.take_planned()).map(|(of, plan)| (of.0, plan.kind)));
+        assert_eq!(order, [(3, MoveKind::Required), (1, MoveKind::Release), (2, MoveKind::Release)]);
     }
 
     #[test]

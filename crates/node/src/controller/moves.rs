@@ -156,7 +156,10 @@ impl Controller {
     pub(super) fn restart_on(&mut self, record: &ActorRecord, to: NodeId) {
         match record.bid().filter(|_| to != self.here.node) {
             Some(bid) => self.on_name(NameEvent::Leaves { bid, to }),
-            None => self.name_again(record, RestartCause::Order),
+            None => {
+                self.evacuation.moves.restarted_here();
+                self.name_again(record, RestartCause::Order);
+            }
         }
     }
 }

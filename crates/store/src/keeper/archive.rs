@@ -99,7 +99,7 @@ impl StateKeeper {
         let mut after = None::<Arc<str>>;
         let mut archived_in_pass = 0;
         loop {
-            let surplus = self.convention.directory(Directory::dormant_count).saturating_sub(dormant_max);
+            let surplus = self.convention.directory(|directory| directory.dormant_surplus(dormant_max));
             let leads = || self.convention.voters_if_leading().is_some();
             if surplus == 0 || !leads() || self.is_unused() {
                 sleep(CHECK_INTERVAL).await;

@@ -4,6 +4,7 @@ use crate::{
 };
 use odeon_protocol::{
     control::{WireCodec, decode, encode},
+    deployment::{DeploymentRecord, RolloutRecord},
     limits::EPOCHS_PER_GRANT,
 };
 
@@ -43,11 +44,23 @@ fn a_held_or_dormant_name_is_archived_and_can_be_claimed_again() {
         if is_dormant {
             directory.apply(&Command::Released { name: named(NAME), epoch, dormant: true });
         }
-        assert_eq!((directory.dormant_count(), directory.has_archive()), (usize::from(is_dormant), false));
+        assert_eq!((directory.dormant_surplus(0), directory.has_archive()), (usize::from(is_dormant), false));
         assert_eq!(archive(&mut directory, NAME, epoch), None);
         assert!(decode::<Directory>(&encode(&directory)).unwrap().has_archive());
         assert!(granted(&mut directory, &claim(2, NAME, 2, 0)) > epoch);
         assert_eq!(archive(&mut directory, NAME, epoch), Some(NameState::Starting), "a late command has no effect");
+    }
+}
+
+#[test]
+fn dormant_records_are_archived_after_a_rollout() {
+    let mut directory = four_voters();
+    let epoch = granted(&mut directory, &claim(1, NAME, 1, 0));
+    directory.apply(&Command::Released { name: named(NAME), epoch, dormant: true });
+    for (rollout, surplus) in [(Some(RolloutRecord::default()), 0), (None, 1)] {
+        let record = DeploymentRecord { rollout, ..DeploymentRecord::default() };
+        directory.state.deployments.insert("poll".to_owned(), record.into());
+        assert_eq!([0, 1].map(|dormant_max| directory.dormant_surplus(dormant_max)), [surplus, 0]);
     }
 }
 

@@ -8,7 +8,8 @@
 //! A version that is not part of a rollout goes from `Starting` to `Active`.
 //!
 //! - **HR-1.** One version is offered at a time. The next one is running before it takes that place.
-//! - **HR-2.** A host has finished its step when the moved actors have started and the trial has passed without a failure.
+//! - **HR-2.** A host has finished its step when the moved actors have started and the trial has passed without a failure. Quiet actors
+//!   become dormant during the trial, and the step waits for them too.
 //! - **HR-3.** A failure counts only if the current version does not fail in the same way on any host.
 //! - **HR-4.** A version that is being reverted cannot delay that for more than a few seconds.
 //! - **HR-5.** A version keeps running while one of its actors cannot be saved, unless its own rollout has failed or was aborted.
@@ -132,7 +133,7 @@ enum Phase {
     Starting,
     Checking,
     Checked(DeployedTypes),
-    /// Names move to it. They have all left the previous version since this time.
+    /// Names move to it. Since this time, only those that become dormant are left in the previous version.
     Switching(Option<Time>),
     Trial(Time),
     /// It waits for the later hosts.
@@ -218,7 +219,7 @@ impl HostRollout {
                     unit.phase = result.map_or_else(Phase::Failed, Phase::Checked);
                 }
             }
-            RolloutEvent::Counted(id, census) => drop(self.retiring.get_mut(&id).map(|unit| unit.counted(now, census))),
+            RolloutEvent::Counted(id, census) => self.counted(now, id, census),
             RolloutEvent::MovesFinished => self.retiring.values_mut().for_each(|unit| unit.count_soon(now)),
             RolloutEvent::OthersFailures(marks) => self.judge_suspects(marks),
             RolloutEvent::ActorStarting { serial, version, label, type_name, is_member } => {
@@ -353,9 +354,28 @@ impl HostRollout {
         self.retiring.values().all(Retirement::has_handed_over)
     }
 
+    fn counted(&mut self, now: Time, id: u32, census: Census) {
+        let Some(retirement) = self.retiring.get_mut(&id) else { return };
+        let has_late_moves = retirement.has_late_moves(census);
+        retirement.counted(now, census);
+        if has_late_moves {
+            self.repeat_trial();
+        }
+    }
+
+    /// Makes the trial cover the actors that have started in the new version instead of becoming dormant.
+    fn repeat_trial(&mut self) {
+        let has_begun = |unit: &&mut Unit| matches!(unit.phase, Phase::Switching(_) | Phase::Trial(_));
+        self.units.values_mut().filter(has_begun).for_each(|unit| unit.phase = Phase::Switching(None));
+    }
+
     fn process_changed(&mut self, id: u32, process: ProcessState) {
         if let Some(retirement) = self.retiring.get_mut(&id) {
-            return retirement.process_changed(process == ProcessState::Running);
+            retirement.process_changed(process == ProcessState::Running);
+            if retirement.names() > 0 {
+                self.repeat_trial();
+            }
+            return;
         }
         let Some(unit) = self.units.get_mut(&id) else { return };
         if let (ProcessState::Crashed(why), false) = (&process, matches!(unit.phase, Phase::Active | Phase::Failed(_)))
@@ -406,7 +426,8 @@ impl HostRollout {
     /// Takes the rollout's version to its next phase (HR-2).
     fn advance(&mut self, now: Time) -> Option<RolloutAction> {
         let rollout = self.duty.rollout.as_ref()?;
-        let has_switched = self.has_switched();
+        let has_moved = self.retiring.values().all(Retirement::only_releases);
+        let has_released = self.retiring.values().all(|retirement| retirement.names() == 0);
         let (id, unit) = self
             .units
             .iter_mut()
@@ -425,9 +446,9 @@ impl HostRollout {
                 Phase::Starting | Phase::Checked(_) if unit.is_offered && self.duty.staged.is_none() => {
                     Phase::Switching(None)
                 }
-                Phase::Switching(None) if has_switched => Phase::Switching(Some(now)),
+                Phase::Switching(None) if has_moved => Phase::Switching(Some(now)),
                 Phase::Switching(Some(since)) if has_started(since) => Phase::Trial(now + rollout.trial),
-                Phase::Trial(until) if now >= until && has_started(until) => Phase::Passed,
+                Phase::Trial(until) if now >= until && has_released && has_started(until) => Phase::Passed,
                 _ => return None,
             };
         }

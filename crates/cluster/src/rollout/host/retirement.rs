@@ -37,6 +37,10 @@ pub struct Evacuate {
 pub struct Census {
     /// Those with a global name.
     pub names: usize,
+    /// The named actors that are about to become dormant.
+    pub releases: usize,
+    /// How many actors have been started again on this host by a move, since its agent started.
+    pub restarts: u64,
     /// The named actors that are still starting.
     pub starting: usize,
     /// Whether any of them is moving, or any actor is anonymous. The other names are released when the worker stops.
@@ -75,6 +79,9 @@ pub(super) struct Retirement {
     /// The names that are left, once they have been counted, and when that number last changed.
     names: Option<usize>,
     progressed: Time,
+    /// See [`Census`].
+    releases: usize,
+    restarts: u64,
     /// The period for slow work, and when it began. It begins again while troupe members still take new requests.
     grace: (Duration, Time),
     successor_timeout: Option<Duration>,
@@ -99,6 +106,8 @@ impl Retirement {
             cause,
             names: None,
             progressed: now,
+            releases: 0,
+            restarts: 0,
             grace: (grace, now),
             successor_timeout,
             is_replacing: false,
@@ -120,7 +129,18 @@ impl Retirement {
     }
 
     pub(super) fn has_handed_over(&self) -> bool {
-        self.names == Some(0) && !self.is_replacing && self.is_running && matches!(self.step, Step::Emptying(_))
+        self.names == Some(0) && self.only_releases()
+    }
+
+    /// Returns whether none of the actors that are left is expected to start in the next version.
+    pub(super) fn only_releases(&self) -> bool {
+        let is_emptying = self.is_running && matches!(self.step, Step::Emptying(_));
+        self.names == Some(self.releases) && !self.is_replacing && is_emptying
+    }
+
+    /// Returns whether a release since the last count has become a move, for example because its actor has a timer.
+    pub(super) fn has_late_moves(&self, census: Census) -> bool {
+        self.releases > 0 && (census.restarts != self.restarts || census.names != census.releases)
     }
 
     pub(super) const fn process_changed(&mut self, is_running: bool) {
@@ -175,6 +195,8 @@ impl Retirement {
         if self.names.replace(census.names) != Some(census.names) || census.has_unsaved {
             self.progressed = now;
         }
+        self.releases = census.releases;
+        self.restarts = census.restarts;
         self.is_replacing = census.is_replacing;
         // The members must not keep the stuck names of a reverted version from being freed (HR-4).
         if census.is_replacing && self.successor_timeout.is_some() && (census.names == 0 || !self.is_reverted()) {

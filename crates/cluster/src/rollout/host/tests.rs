@@ -124,6 +124,43 @@ fn a_host_is_done_after_its_names_have_moved_and_started_and_the_trial_has_passe
     assert_eq!((host.run(1), host.state(), host.step()), (vec![], "running", Some(DeployStep::Done(node(1)))));
 }
 
+/// Returns a host that has been making its last five actors dormant for longer than the trial.
+fn releasing() -> Host {
+    let mut host = Host::running_version_1();
+    host.switch(RolloutTerms::default());
+    host.census = Census { names: 5, releases: 5, restarts: 500, is_awaited: true, ..Census::default() };
+    assert_eq!((host.run(4), host.state(), host.step()), (vec![Retire(1), Offer(2)], "moving", None));
+    host
+}
+
+#[test]
+fn the_trial_runs_while_quiet_actors_become_dormant() {
+    let mut host = releasing();
+    host.census = Census { restarts: 500, ..Census::default() };
+    host.event(RolloutEvent::MovesFinished);
+    host.run(0);
+    assert_eq!(host.step(), Some(DeployStep::Done(node(1))));
+}
+
+#[test]
+fn the_trial_is_repeated_if_an_actor_starts_instead_of_becoming_dormant() {
+    let late_starts: [fn(&mut Host); 3] = [
+        |host| host.census.restarts += 1,
+        |host| host.census.releases -= 1,
+        |host| host.event(RolloutEvent::Process(1, ProcessState::Crashed("it ended".into()))),
+    ];
+    for start_late in late_starts {
+        let mut host = releasing();
+        start_late(&mut host);
+        host.run(1);
+        host.census = Census { restarts: host.census.restarts, ..Census::default() };
+        host.run(1);
+        assert_eq!(host.step(), None);
+        host.run(3);
+        assert_eq!(host.step(), Some(DeployStep::Done(node(1))));
+    }
+}
+
 #[test]
 fn a_version_that_hangs_in_its_start_fails_and_is_killed_within_seconds() {
     let mut host = Host::running_version_1();

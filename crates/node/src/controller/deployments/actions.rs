@@ -60,8 +60,10 @@ fn split_for_rollout(records: &Records, processes: &ProcessTable, named: &[Seria
     let mut counts = BTreeMap::<&str, usize>::new();
     named.iter().copied().partition(|serial| {
         let may_be_released = |record: &&ActorRecord| record.parent.is_none() && record.is_durable(&processes.workers);
-        let record = records.get(serial).filter(|_| !processes.deactivated.contains(*serial));
-        record.filter(may_be_released).is_none_or(|record| {
+        records.get(serial).filter(may_be_released).is_none_or(|record| {
+            if processes.deactivated.contains(*serial) {
+                return false;
+            }
             let count = counts.entry(&record.type_name).or_default();
             *count += 1;
             *count <= STARTED_PER_TYPE
@@ -180,10 +182,22 @@ impl Controller {
         Departures::of(self).end_anonymous(|record| is_own(record) && record.troupe().is_none(), order.anonymous_until);
         let is_replacing = self.replace_members(&processes, &offered_types, order);
         let actors: u64 = processes.iter().map(|process| self.records.on_worker(*process)).sum();
-        let is_awaited = named.iter().any(|serial| self.evacuation.moves.has(*serial)) || actors > named.len() as u64;
+        let moves = &self.evacuation.moves;
+        let releases = named.iter().filter(|serial| moves.kind_of(**serial) == Some(MoveKind::Release)).count();
+        let restarts = moves.restarts();
+        let is_awaited = named.iter().any(|serial| moves.has(*serial)) || actors > named.len() as u64;
         let has_unsaved = processes.iter().any(|process| self.processes.is_protected(*process));
         let has_open_requests = Grace::of(self).grant(name, id, &processes, order.grace_left, !is_awaited);
-        Census { names: named.len(), starting, is_awaited, has_unsaved, is_replacing, has_open_requests }
+        Census {
+            names: named.len(),
+            releases,
+            restarts,
+            starting,
+            is_awaited,
+            has_unsaved,
+            is_replacing,
+            has_open_requests,
+        }
     }
 }
 
@@ -203,6 +217,6 @@ mod tests {
         processes.workers.get_mut(&PROCESS).unwrap().durable = vec!["a".to_owned()];
         assert_eq!(split_for_rollout(&records, &processes, &serials).1, serials[STARTED_PER_TYPE..]);
         processes.deactivate(PROCESS, Serial(0), Time::ZERO);
-        assert_eq!(split_for_rollout(&records, &processes, &serials).1, serials[STARTED_PER_TYPE + 1..]);
+        assert_eq!(split_for_rollout(&records, &processes, &serials).0, serials[1..=STARTED_PER_TYPE]);
     }
 }
