@@ -41,6 +41,7 @@ impl SubtleBoard {
     async fn started(&mut self) {
         let flaw = std::env::args().next_back();
         match flaw.as_deref() {
+            Some("fails") => panic!("this board does not start"),
             Some("hangs") => std::future::pending().await,
             Some("blocks") => loop {
                 std::thread::park();
@@ -65,7 +66,8 @@ impl SubtleBoard {
 /// # Panics
 /// The flaw is unknown.
 pub fn worker(flaw: &str) -> odeon::Worker {
-    assert!(["unfit", "crashes", "lacks", "wrong", "hangs", "blocks"].contains(&flaw), "this version does not start");
+    let flaws = ["unfit", "crashes", "lacks", "wrong", "fails", "hangs", "blocks"];
+    assert!(flaws.contains(&flaw), "this version does not start");
     match flaw {
         "unfit" => odeon::worker![UnfitBoard],
         "crashes" => odeon::worker![CrashingBoard],

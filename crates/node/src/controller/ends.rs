@@ -75,6 +75,9 @@ impl Controller {
                 self.parts.convention.directory(|directory| failure_of(directory, &record, serial, &cause))
         {
             self.deployments.tell(&self.processes, process, |version| RolloutEvent::ActorFailed(version, failure));
+            if let Some(name) = record.name.clone() {
+                self.deployments.tell(&self.processes, process, |version| RolloutEvent::NameFailed(version, name));
+            }
         }
         let cause = match cause {
             ExitCause::Stopped | ExitCause::Killed if is_drained => ExitCause::Drained,

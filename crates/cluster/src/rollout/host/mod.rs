@@ -15,7 +15,9 @@
 //! - **HR-5.** A version keeps running while one of its actors cannot be saved, unless its own rollout has failed or was aborted.
 //! - **HR-6.** A troupe member serves until its successor has started. A replaced version then has a grace period for its open requests.
 //! - **HR-7.** A version that was built for another protocol is not started again. Its rollout fails, and otherwise the host runs nothing.
+//! - **HR-8.** A named actor that has failed in a version which is then reverted starts again, without waiting for a message.
 
+mod casualties;
 mod retirement;
 mod status;
 #[cfg(test)]
@@ -25,6 +27,7 @@ pub use retirement::{Census, Evacuate};
 pub use status::HostStatus;
 
 use super::{DeployDuty, Failure, RolloutDuty, duty::START_TIMEOUT, health::FailureLog};
+use casualties::Casualties;
 use odeon_protocol::{
     NodeId, Serial, Time,
     deployment::{BuildId, DeployStep, DeployedTypes, RolloutStage, WorkerVersion},
@@ -101,6 +104,8 @@ pub enum RolloutEvent {
     ActorSettled(Serial),
     /// An actor of this version has failed.
     ActorFailed(Arc<WorkerVersion>, Failure),
+    /// The actor with this global name has stopped because of such a failure.
+    NameFailed(Arc<WorkerVersion>, Arc<str>),
     /// A name has moved to this version, with this downtime.
     Moved(Arc<WorkerVersion>, Duration),
     /// The last pending move from this host has finished.
@@ -126,6 +131,8 @@ pub enum RolloutAction {
     Kill(u32),
     /// Ask the other hosts how the current version has failed there.
     AskForFailures,
+    /// Start the actors with these names if they are dormant.
+    Wake(Vec<Arc<str>>),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -184,6 +191,7 @@ pub struct HostRollout {
     others: BTreeSet<FailureMark>,
     /// The number of suspects for which the other hosts are being asked.
     asked_for: Option<usize>,
+    casualties: Casualties,
 }
 
 impl HostRollout {
@@ -230,6 +238,7 @@ impl HostRollout {
             }
             RolloutEvent::ActorSettled(serial) => drop(self.starting.remove(&serial)),
             RolloutEvent::ActorFailed(version, failure) => self.actor_failed(&version, failure),
+            RolloutEvent::NameFailed(version, name) => self.casualties.add(name, version),
             RolloutEvent::Moved(version, downtime) => {
                 if let Some(unit) = self.units.values_mut().find(|unit| unit.version == version) {
                     *unit.downtimes.entry(downtime.as_millis() as u64).or_default() += 1;
@@ -270,6 +279,7 @@ impl HostRollout {
         }
         actions.extend(self.retiring.iter_mut().filter_map(|(id, unit)| unit.next_action(*id, now)));
         actions.extend(self.advance(now));
+        actions.extend(self.wake_casualties());
         actions
     }
 
@@ -452,6 +462,16 @@ impl HostRollout {
                 _ => return None,
             };
         }
+    }
+
+    /// See HR-8.
+    fn wake_casualties(&mut self) -> Option<RolloutAction> {
+        if let Some(current) = &self.duty.current {
+            self.casualties.forget_in(current);
+        }
+        let offered = self.units.values().find(|unit| unit.is_offered)?;
+        let names = self.casualties.take_for(&offered.version);
+        (!names.is_empty()).then_some(RolloutAction::Wake(names))
     }
 
     fn time_out_starts(&mut self, now: Time) {

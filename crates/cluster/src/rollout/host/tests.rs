@@ -1,6 +1,6 @@
 use super::*;
 use crate::testing::node;
-use RolloutAction::{AskForFailures, Check, Kill, Launch, Offer, Retire, Stop};
+use RolloutAction::{AskForFailures, Check, Kill, Launch, Offer, Retire, Stop, Wake};
 use odeon_protocol::rollout::RolloutTerms;
 
 /// A host whose units have the number of their version. It starts processes at once, and retiring ones are as `census` says.
@@ -197,6 +197,21 @@ fn a_failure_that_the_current_version_has_on_any_host_does_not_count() {
     host.duty.current = Some(version(3));
     host.run(0);
     assert_eq!(host.rollout.known_failures(), [], "nor does one that is not current any longer");
+}
+
+#[test]
+fn only_the_actors_that_have_failed_in_a_reverted_version_are_woken() {
+    let fail = |host: &mut Host, number, name: &str| host.event(RolloutEvent::NameFailed(version(number), name.into()));
+    let mut host = Host::running_version_1();
+    fail(&mut host, 1, "poisoned");
+    host.switch(RolloutTerms::default());
+    host.run(1);
+    fail(&mut host, 2, "early");
+    assert_eq!(host.run(0), []);
+    host.revert();
+    assert_eq!(host.run(0), [Launch(version(1)), Retire(2), Offer(1), Wake(vec!["early".into()])]);
+    fail(&mut host, 2, "late");
+    assert_eq!(host.run(0), [Wake(vec!["late".into()])]);
 }
 
 #[test]

@@ -33,7 +33,7 @@ use odeon_protocol::{
     rollout::FailureMark,
 };
 use odeon_sys::clock::now;
-use std::{collections::BTreeMap, time::Duration};
+use std::{collections::BTreeMap, sync::Arc, time::Duration};
 use tokio::time::timeout;
 use tracing::info;
 
@@ -41,6 +41,8 @@ use tracing::info;
 const STARTED_PER_TYPE: usize = 500;
 /// A slow state store delays the revert of a failing version by at most this long.
 const POISONED_WAIT: Duration = Duration::from_secs(2);
+/// The interval at which a name that is to be woken is checked, while its failure is still being recorded.
+const WAKE_INTERVAL: Duration = Duration::from_millis(100);
 
 /// Returns the failures that a new version has not caused.
 ///
@@ -130,6 +132,17 @@ impl Controller {
                     controller.reconcile_deployments();
                 });
             }
+            RolloutAction::Wake(names) => self.wake_dormant(names),
+        }
+    }
+
+    fn wake_dormant(&mut self, names: Vec<Arc<str>>) {
+        let (busy, settled): (Vec<_>, Vec<_>) = names.into_iter().partition(|name| self.names.is_busy(name));
+        for name in settled {
+            self.on_name(NameEvent::Missed { name, starts: false, stale: true });
+        }
+        if !busy.is_empty() {
+            self.effects.later(WAKE_INTERVAL, |controller| controller.wake_dormant(busy));
         }
     }
 
