@@ -30,6 +30,38 @@ fn a_canary_with_wrong_answers_is_aborted_under_load() {
     game.finish_without_loss(&convention, "aborted");
 }
 
+#[test]
+fn actors_that_fail_to_start_in_a_reverted_version_run_again_without_a_message() {
+    let convention = deployed();
+    let h1 = &convention.agents[0];
+    for key in 0..12 {
+        score(h1, &format!("probe.board/{key}"), 0);
+    }
+    h1.json(&["move", "probe.board/0", "h1"]);
+    says(&deploy(h1, "--canary h1 -- board-flawed fails"), false, "this board does not start");
+    assert_eq!(settled(&convention)["version"], 1);
+    wait_for("all boards to run", || {
+        let names = h1.json(&["names"]);
+        (names.as_array()?.iter().filter(|name| name["state"] == "live").count() == 12).then_some(())
+    });
+}
+
+#[test]
+fn a_deployed_type_without_a_running_worker_is_unavailable_rather_than_unknown() {
+    let convention = deployed();
+    for voter in &convention.agents[..3] {
+        voter.json(&["capability", "set", "boards=false"]);
+        wait_for("its worker to end", || voter.children().is_empty().then_some(()));
+    }
+    let ask = |name| boards::host(&convention).odeon(&["ask", name, "Show"]);
+    wait_for("the deployment to be named", || {
+        let ran = ask("probe.board/a");
+        assert_eq!(ran.code, 6, "{ran:?}");
+        ran.err.contains("belongs to the deployment boards").then_some(())
+    });
+    says(&ask("probe.unknown/a"), false, "no worker on any host runs the type");
+}
+
 fn is_rolled_back_under_load(flaw: &str) {
     let convention = deployed();
     let h1 = &convention.agents[0];

@@ -9,7 +9,7 @@ use super::{
     placer::{CachedHosts, HostRequest},
 };
 use odeon_cluster::HostView;
-use odeon_protocol::{NodeId, control::Refusal};
+use odeon_protocol::{NodeId, Reason, control::Refusal};
 use std::time::Duration;
 
 /// The interval at which a creation checks for new information about the hosts.
@@ -61,8 +61,22 @@ impl Controller {
             Err(why) if may_try_another(&why) && !self.stopping && self.placer.may_wait(&wanted) => {
                 self.placer.wait(wanted, then)
             }
+            Err(why) if why.reason == Reason::NoSuchType => {
+                let why = self.deployment_is_down(&wanted.spec.type_name).unwrap_or(why);
+                then(self, Err(why));
+            }
             chosen => then(self, chosen.map(|host| (host, wanted.spent()))),
         }
+    }
+
+    /// Returns the refusal for a type that a deployment has. That type is not unknown, for example while all hosts are restarting.
+    fn deployment_is_down(&self, type_name: &str) -> Option<Refusal> {
+        let owner = self.parts.convention.directory(|directory| directory.owner_of(type_name).map(str::to_owned))?;
+        let text = format!(
+            "the type {type_name} belongs to the deployment {owner}, but none of its workers is running. Retry, or see \
+             `odeon deployments`"
+        );
+        Some(Refusal::new(Reason::NoHost, text))
     }
 
     /// See [`HostFacts::hosts`].
