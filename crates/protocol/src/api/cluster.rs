@@ -26,7 +26,7 @@ pub struct Status {
     pub up: usize,
     /// The number of global names in the name directory.
     pub names: usize,
-    /// The number of running actors.
+    /// The number of running actors on the hosts that are up.
     pub actors: u64,
     /// Whether the cluster tolerates the failure of a host.
     pub failover: bool,

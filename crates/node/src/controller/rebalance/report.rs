@@ -83,7 +83,8 @@ impl Balancer<'_> {
             && self.facts.evacuation.moves.pending() == 0
             && is_uneven(convention, &hosts, self.facts.processes)
         {
-            lines.push(format!("{TOO_MANY_NAMES}, but its other actors cannot move"));
+            let causes = "for example because they have timers or fields that are not saved";
+            lines.push(format!("{TOO_MANY_NAMES}, but its other actors cannot move, {causes}"));
         }
         lines
     }

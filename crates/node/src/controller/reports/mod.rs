@@ -129,7 +129,7 @@ impl Reporter {
             actors: convention
                 .hosts()
                 .iter()
-                .filter(|host| host.liveness != Liveness::Down)
+                .filter(|host| host.liveness == Liveness::Up)
                 .map(|host| host.load.actors)
                 .sum(),
             failover,
